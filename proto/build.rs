@@ -141,7 +141,6 @@ fn main() -> Result<()> {
         .btree_map(".bessemer.v1.HostStatus")
         .btree_map(".bessemer.v1.StageImageRequest")
         .bytes(".bessemer.raft.v1")
-        .bytes(".bessemer.v1.ReplicateResponse")
         .bytes(".bessemer.v1.ShareUpdate")
         .bytes(".bessemer.v1.Event")
         .bytes(".bessemer.v1.BackupResponse")

@@ -39,9 +39,8 @@ suite rust-long full-1 nothing "Rust tests with long faults, whole sites and the
 suite chaos full-1 programs "ten minutes of faults on real processes" scripts/chaos
 
 # Releases.
-suite upgrade full-2 programs "a rolling upgrade from the last release, under load" scripts/upgrade-test
+suite upgrade full-2 programs "upgrades from the last release: under load, host by host, after crashes, and back" scripts/upgrade-test
 suite freeze full-2 programs "a trial freeze of the working tree" "tests/compat/freeze.py \"\$BESSEMER_BIN\" --trial"
-suite semver full-2 nothing "the public API of the libraries, by cargo-semver-checks" scripts/semver-checks
 suite release-files full-2 programs "the files of a release, and the hosted workflows" tests/release/run
 suite package full-2 programs "Getting started, from the Debian package to SSH on a virtual machine" tests/first-hour/run
 
@@ -52,7 +51,6 @@ suite search-tenants full-3 nothing "1,000 such sequences among several projects
 suite copies full-3 nothing "every copy of a node against its original, after each command of 200 runs" "scripts/simulate --copies --seeds 50 && scripts/simulate search --copies --seeds 150"
 suite search-disks full-3 nothing "every state of small machines, with the rules for disks" "scripts/simulate disks"
 suite search-tenures full-3 nothing "a bounded search of the rules for tenures: one node, three projects" scripts/search-tenures
-suite same-core full-3 nothing "the core against that of the last release, byte for byte" scripts/compare-core
 
 # Orders, clients and access.
 suite model full-4 programs "orders in a changing world: regressions and fixed seeds" tests/model/run
@@ -109,7 +107,7 @@ suite site-growth full-13 programs "hosts with systemd: growth, maintenance and 
 suite segmented full-13 programs "three hosts on separate networks: BMC addresses, site settings and a restore drill" tests/segmented/run
 
 # Recovering a site.
-suite site-recovery full-14 programs "hosts with systemd: loss, upgrade and restore of a site" "tests/site/run loss upgrade disaster returning-hosts"
+suite site-recovery full-14 programs "hosts with systemd: loss, upgrade and restore of a site" "tests/site/run loss upgrade old-site disaster returning-hosts"
 
 # Containers.
 suite helm full-15 programs "the Helm chart on three Kubernetes nodes, and its upgrade; needs cgroup v1" tests/helm/run
@@ -155,9 +153,6 @@ suites_named() {
         case $1:${suite_tier[$name]} in
             "$name":* | "$1:$1" | gate:default | full:full-*) echo "$name" ;;
             all:default | all:gate | all:full-*) echo "$name" ;;
-            # The names of the groups up to 0.3.0.
-            ci:gate | slow:full-* | release:full-*) echo "$name" ;;
-            daily:part) [[ $name != quick ]] || echo "$name" ;;
         esac
     done
 }

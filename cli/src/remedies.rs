@@ -2,8 +2,8 @@
 
 use bessemer_domain::Remedy;
 
-pub(crate) const fn as_command(remedy: Remedy) -> Option<&'static str> {
-    Some(match remedy {
+pub(crate) const fn as_command(remedy: Remedy) -> &'static str {
+    match remedy {
         Remedy::ReadAgain => {
             "its `show` command, such as `bessemer node show`, has the current version"
         }
@@ -33,18 +33,5 @@ pub(crate) const fn as_command(remedy: Remedy) -> Option<&'static str> {
         Remedy::OmitBootWait => "omit --wait-for-boot; for a rebuild, add --reset boot-wait",
         Remedy::ConfigureNetwork => "`bessemer node validate` checks the node's ports and networks",
         Remedy::CheckServices => "the member is up; `bessemer doctor` shows which service is not",
-        _ => return None,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_remedy_is_worded() {
-        for remedy in Remedy::ALL {
-            assert!(as_command(*remedy).is_some(), "{remedy:?}");
-        }
     }
 }

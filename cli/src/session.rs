@@ -8,7 +8,6 @@ use bessemer_client::{Client, Error, InvalidEndpoint, Refusal};
 use bessemer_domain::Remedy;
 use bessemer_domain::model::site::Host;
 use bessemer_runtime::tls::{self, Transport};
-use bessemer_wire::ErrorCode;
 use clap::Args;
 use tonic::Code;
 
@@ -111,6 +110,9 @@ pub(crate) struct Session {
     pub has_token: bool,
     /// Whether `--confirm` is on, and a person can answer.
     pub asks: bool,
+    pub transport: Transport,
+    token: Option<String>,
+    cluster_id: Option<uuid::Uuid>,
     certificate_file: Option<PathBuf>,
 }
 
@@ -145,8 +147,17 @@ impl Session {
             is_secure: transport.is_secure(),
             has_token: token.is_some(),
             asks: false,
+            transport,
+            token,
+            cluster_id: credentials.cluster_id,
             certificate_file: credentials.certificate_file.clone(),
         })
+    }
+
+    /// A client of other members, with the same credentials and the library's default deadline.
+    pub(crate) fn client_of(&self, urls: &[String]) -> Result<Client, Failure> {
+        let client = client(&self.transport, self.token.as_deref(), urls)?.with_actor(&self.actor);
+        Ok(self.cluster_id.into_iter().fold(client, Client::with_cluster_id))
     }
 
     /// The host that the caller's certificate belongs to, if it names one.
@@ -219,10 +230,8 @@ impl From<Error> for Failure {
 /// A suggested fix that the server's message lacks, chosen by the reason code.
 pub(crate) fn hint(refusal: &Refusal) -> Option<&'static str> {
     let named = refusal.metadata.get("remedy").and_then(|it| Remedy::named(it));
-    // An older member names no remedy.
-    let of_reason = || ErrorCode::ALL.iter().find(|it| it.reason() == refusal.reason)?.remedy();
-    if let Some(remedy) = named.or_else(|| of_reason().filter(|_| refusal.cause().is_none())) {
-        return as_command(remedy);
+    if let Some(remedy) = named {
+        return Some(as_command(remedy));
     }
     let is_of = |kind: &str| refusal.metadata.get("kind").is_some_and(|of| of == kind);
     Some(match refusal.reason.as_str() {

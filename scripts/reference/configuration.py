@@ -21,15 +21,15 @@ required, and a table's required keys are needed only if the table is present.
 FILES = {
     "bessemer-api": [
         "services/api/src/config.rs",
-        "services/api/src/config/options.rs",
+        "services/api/src/config/settings.rs",
         "services/api/src/config/site.rs",
         "services/api/src/rest/keystone/config.rs",
         "crates/access/src/limit.rs",
     ],
     "bessemer-conductor": [
         "services/conductor/src/config.rs",
-        "services/conductor/src/logs/config.rs",
-        "services/conductor/src/network/options.rs",
+        "services/conductor/src/config/logs.rs",
+        "services/conductor/src/config/networks.rs",
     ],
     "bessemer-image-cache": [
         "services/image-cache/src/config.rs",
@@ -37,13 +37,6 @@ FILES = {
         "services/image-cache/src/fetch/s3.rs",
         "services/image-cache/src/glance/config.rs",
     ],
-}
-# The struct that holds the top-level keys which are newer than a service's `Config`, by the file of that `Config`.
-BINDING = ("crates/runtime/src/config/mod.rs", "Binding")
-NEWER_KEYS = {
-    "services/api/src/config.rs": ("services/api/src/config/options.rs", "Options"),
-    "services/conductor/src/config.rs": ("services/conductor/src/network/options.rs", "Options"),
-    "services/image-cache/src/config.rs": BINDING,
 }
 # The files of the structs that are named `MODULE::Config`.
 MODULES = {
@@ -161,8 +154,7 @@ def describe(files: list[str], file: str, struct: str, prefix: str, values: dict
     """Yields a struct's own keys, and then the tables in it."""
     rows: list[list[str]] = []
     tables: list[Table] = []
-    newer = [] if prefix else list(fields(*NEWER_KEYS[file]))
-    for field in [*fields(file, struct), *newer]:
+    for field in fields(file, struct):
         key = prefix + field.name
         kind = next((name for pattern, name in TYPES.items() if re.fullmatch(pattern, field.item)), None)
         if kind is None:

@@ -331,9 +331,7 @@ impl List {
                 stale_ok: false,
                 group: self.group.clone().unwrap_or_default(),
             };
-            let mut page = session.client.list_allocations(request).await?;
-            // Members before 0.3.0 ignore the group.
-            page.allocations.retain(|it| self.group.iter().all(|name| *name == group(it).name));
+            let page = session.client.list_allocations(request).await?;
             Ok((page.allocations, page.next_page_token))
         };
         session.format.list(&pages(page).await?, &ALLOCATIONS)

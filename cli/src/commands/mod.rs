@@ -15,7 +15,7 @@ pub(crate) mod image_argument;
 pub(crate) mod import;
 pub(crate) mod inspection_rule;
 pub(crate) mod node;
-pub(crate) mod older_members;
+
 pub(crate) mod operation;
 pub(crate) mod partition_arguments;
 pub(crate) mod port;

@@ -140,7 +140,7 @@ impl Issue {
                 .and_then(|it| UNIX_EPOCH.checked_add(Duration::from_secs(it)))
                 .map(Into::into),
         });
-        // Version 0.1.0 never needed a cluster for this, so the line is printed in any case.
+        // A token file needs no cluster, so the line is printed in any case.
         let is_recorded = !offline && record(session, token).await?;
         if is_recorded {
             eprintln!("{live_note}");

@@ -55,7 +55,6 @@ impl Who {
 /// The token with which a request was authenticated. An identity provider's does not count, because
 /// only its provider can revoke it.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct SiteToken(String);
 
 impl SiteToken {

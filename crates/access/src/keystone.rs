@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 /// The account of a service, without its secret.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub enum Account {
     /// A user with a password, scoped to a project.
     User {
@@ -25,7 +24,6 @@ pub enum Account {
 
 /// A failed login.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LoginError {
     /// The request failed.
     #[error("Keystone does not answer")]

@@ -4,8 +4,7 @@
 //! A caller authenticates by certificate or token; a self-declared name grants nothing. A call that
 //! is missing from the table is denied.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod guard;
 mod identity;

@@ -16,7 +16,6 @@ use crate::TokenEntry;
 
 /// The site's rules for a [`crate::Guard`].
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct SiteRules {
     /// Requests that name another cluster are refused.
     pub cluster_id: Option<String>,

@@ -1,11 +1,8 @@
 //! The roles that each call requires. A call without a permission is refused.
 
-mod released;
-
 use bessemer_proto::PERMISSIONS;
 use bessemer_proto::v1::Permission;
 
-pub use self::released::{DASHBOARD_ROUTES, REST_ROUTES};
 use crate::Role;
 
 /// The permission that a call requires.
@@ -172,7 +169,6 @@ mod tests {
                 "bessemer.v1.ConductorService/Heartbeat",
                 "bessemer.v1.ConductorService/ListBootContacts",
                 "bessemer.v1.ConductorService/Propose",
-                "bessemer.v1.ConductorService/Replicate",
                 "bessemer.v1.ConductorService/ReportBootContact",
                 "bessemer.v1.ContainerService/GetContainerManifest",
                 "bessemer.v1.ContainerService/PinContainer",

@@ -42,7 +42,6 @@ enum LineError {
 
 /// The holder of a token, and its expiry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TokenEntry {
     /// The holder.
     pub identity: Identity,

@@ -97,7 +97,7 @@ impl Client {
     }
 
     /// Sets the time for which calls are retried; the default is 30 seconds. Each member is tried
-    /// once even if that takes longer.
+    /// once even if that takes longer, and a call that meets an upgrade gets at least the default.
     #[must_use]
     pub const fn with_deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;

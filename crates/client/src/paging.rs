@@ -41,15 +41,11 @@ impl Client {
                 filter: Some(filter.clone()),
                 ..Default::default()
             };
-            let mut page = self.list_nodes(request).await?;
+            let page = self.list_nodes(request).await?;
             if !filter.selector.is_empty() && !page.selector_applied {
                 return Err(selector_ignored());
             }
-            // A member of version 0.2.0 ignores this field of the filter.
-            page.nodes.retain(|node| {
-                let is_free = node.status.as_ref().is_none_or(|it| it.allocation_id.is_empty());
-                filter.allocated.is_none_or(|wanted| wanted != is_free)
-            });
+
             Ok((page.nodes, page.next_page_token))
         })
         .await

@@ -12,7 +12,7 @@ use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt;
 
 use crate::error::{is_of_upstream, is_transient};
-use crate::{Client, Error};
+use crate::{Client, DEADLINE_DEFAULT, Error};
 
 /// The timeout of one attempt. Longer than an election, so that a member can wait for one and still
 /// respond.
@@ -20,6 +20,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The attempt timeout for RPCs that wait for BMCs or process the whole fleet.
 const SLOW_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(150);
+
+/// The reason with which a member refuses calls until its data is converted.
+const UPGRADING: &str = "UPGRADING";
 
 /// The bounds of the backoff between rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(25);
@@ -46,6 +49,8 @@ pub(crate) struct Attempts {
     attempted: Instant,
     /// The latest error that a member has sent itself, unless a change has timed out since.
     answer: Option<Status>,
+    /// Whether a member has reported an upgrade.
+    has_met_upgrade: bool,
 }
 
 impl Attempts {
@@ -56,6 +61,7 @@ impl Attempts {
             failures: 0,
             attempted: Instant::now(),
             answer: None,
+            has_met_upgrade: false,
             backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
         }
     }
@@ -66,6 +72,7 @@ impl Attempts {
         self.failures = 0;
         self.attempted = self.started;
         self.answer = None;
+        self.has_met_upgrade = false;
         self.backoff.reset();
     }
 
@@ -112,7 +119,8 @@ impl Attempts {
             error = status.message(),
             "asking again"
         );
-        if status.get_details_error_info().is_some() {
+        if let Some(info) = status.get_details_error_info() {
+            self.has_met_upgrade |= info.reason == UPGRADING;
             self.answer = Some(status.clone());
         } else if status.code() == Code::DeadlineExceeded && !self.is_read() {
             // That attempt may have taken effect.
@@ -128,7 +136,8 @@ impl Attempts {
         }
         // A member without a leader can use up the deadline while the others have a quorum.
         let may_give_up = server_delay.is_some() || self.failures >= members.len();
-        if may_give_up && waited + pause >= client.deadline {
+        let least = if self.has_met_upgrade { DEADLINE_DEFAULT } else { Duration::ZERO };
+        if may_give_up && waited + pause >= client.deadline.max(least) {
             let status = self.answer.take().unwrap_or(status);
             if server_delay.is_some() || is_of_upstream(&status) {
                 return Err(status.into());
@@ -198,6 +207,24 @@ mod tests {
             attempts.failed(&client, 0, answer).await.unwrap();
             let error = attempts.failed(&client, 1, Status::deadline_exceeded("")).await;
             assert_eq!(error.unwrap_err().reason(), reason, "{operation}");
+        }
+    }
+
+    #[tokio::test]
+    async fn call_outlasts_a_short_deadline_only_during_an_upgrade() {
+        let client = Client::new(&["http://127.0.0.1:1"]).unwrap().with_deadline(Duration::ZERO);
+        for (reason, seconds, goes_on) in
+            [(UPGRADING, 10, true), (UPGRADING, 31, false), ("NO_QUORUM", 10, false)]
+        {
+            let details = tonic_types::ErrorDetails::with_error_info(reason, "", []);
+            let answer = Status::with_error_details(Code::Unavailable, "", details);
+            let started = Instant::now() - Duration::from_secs(seconds);
+            let mut attempts = Attempts { started, ..Attempts::new("get_node") };
+            assert_eq!(
+                attempts.failed(&client, 0, answer).await.is_ok(),
+                goes_on,
+                "{reason} {seconds}"
+            );
         }
     }
 

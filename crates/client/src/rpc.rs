@@ -58,7 +58,7 @@ impl Client {
                 let mut grpc = service!(tonic::client::Grpc on channel);
                 let not_ready = |error| Status::unknown(format!("Service was not ready: {error}"));
                 grpc.ready().await.map_err(not_ready)?;
-                grpc.unary(request, PathAndQuery::from_static(path), BytesCodec::default()).await
+                grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await
             })
             .await
         })

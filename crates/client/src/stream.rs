@@ -2,7 +2,6 @@
 
 use bessemer_proto::v1;
 use bessemer_proto::v1::cluster_service_client::ClusterServiceClient;
-use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::event_service_client::EventServiceClient;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::node_watch_service_client::NodeWatchServiceClient;
@@ -238,21 +237,6 @@ impl Client {
     ) -> Result<Streaming<v1::BackupResponse>, Error> {
         self.call("backup", request, |channel, request| async move {
             service!(ClusterServiceClient on channel).backup(request).await
-        })
-        .await
-    }
-
-    /// A copy of the replicated state, or the events after a revision, from one member. A stream that breaks must be
-    /// opened again with the revision that was reached.
-    ///
-    /// # Errors
-    /// [`Error`] when it was refused, or no member answered in time.
-    pub async fn replicate(
-        &self,
-        request: v1::ReplicateRequest,
-    ) -> Result<Streaming<v1::ReplicateResponse>, Error> {
-        self.call("replicate", request, |channel, request| async move {
-            service!(ConductorServiceClient on channel).replicate(request).await
         })
         .await
     }

@@ -77,8 +77,8 @@ impl Client {
         match self.find_local_image(request).await {
             Ok(found) if !found.is_readable => {}
             Ok(_) => return Ok(image),
-            // An older cluster takes no uploads. Anyone else who is denied cannot deploy either.
-            Err(Error::Refused(it)) if may_be_unknown(it.code) => return Ok(image),
+            // A caller who is denied cannot deploy either, and is told so by that request.
+            Err(Error::Refused(it)) if it.code == Code::PermissionDenied => return Ok(image),
             Err(error) => return Err(error.into()),
         }
         let content = Content::of(path).await?;
@@ -152,32 +152,23 @@ impl Client {
         let Content { size_bytes, data_bytes, .. } = *content;
         let request =
             message!(BeginUploadRequest { upload_id: content.id(), size_bytes, data_bytes });
-        let stored_bytes = match self.begin_upload(request).await {
-            Ok(response) => Some(response.offset_bytes),
-            Err(Error::Refused(it)) if may_be_unknown(it.code) => None,
-            Err(error) => return Err(error.into()),
-        };
-        let is_sized = stored_bytes.is_some();
-        let upload_id = if is_sized { content.id() } else { Uuid::new_v4().to_string() };
-        let mut offset_bytes = stored_bytes.unwrap_or(0);
+        let upload_id = content.id();
+        let mut offset_bytes = self.begin_upload(request).await?.offset_bytes;
         let mut piece_bytes = BLOCK_BYTES;
         let mut file = File::open(path).await?;
         while offset_bytes < size_bytes {
             let (data, zero_bytes) =
-                content.read_piece(&mut file, offset_bytes, piece_bytes, is_sized).await?;
+                content.read_piece(&mut file, offset_bytes, piece_bytes).await?;
             let length = data.len() as u64;
             let piece = UploadImageRequest { upload_id: upload_id.clone(), offset_bytes, data };
             let started = Instant::now();
-            let sent = if is_sized {
-                self.upload_piece(message!(UploadPieceRequest {
+            let sent = self
+                .upload_piece(message!(UploadPieceRequest {
                     piece: Some(piece),
                     zero_bytes,
                     size_bytes
                 }))
-                .await
-            } else {
-                self.upload_image(piece).await
-            };
+                .await;
             match sent {
                 Ok(_) => {
                     offset_bytes += length + zero_bytes;
@@ -197,11 +188,6 @@ impl Client {
 
 fn is_unanswered(error: &Error) -> bool {
     matches!(error, Error::Unreachable { .. }) || error.reason() == Some("NO_IMAGE_CACHE")
-}
-
-/// With TLS, an older member denies the RPCs that it does not know.
-pub(crate) fn may_be_unknown(code: Code) -> bool {
-    matches!(code, Code::Unimplemented | Code::PermissionDenied)
 }
 
 /// Adapts the size of pieces to the link.
@@ -257,12 +243,9 @@ impl Content {
         file: &mut File,
         offset: u64,
         limit: u64,
-        skips_zeros: bool,
     ) -> io::Result<(Vec<u8>, u64)> {
         let run_end = |mut position: u64, limit: u64, of_zeros: bool| {
-            while position < limit
-                && (skips_zeros && self.is_zero[(position / BLOCK_BYTES) as usize]) == of_zeros
-            {
+            while position < limit && self.is_zero[(position / BLOCK_BYTES) as usize] == of_zeros {
                 position = (position + 1).next_multiple_of(BLOCK_BYTES);
             }
             position.min(limit)

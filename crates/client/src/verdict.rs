@@ -1,7 +1,6 @@
 //! Judges from a node's status whether a request has succeeded.
 
 use bessemer_proto::v1::{Node, NodeStatus, Operation, PowerState};
-use bessemer_runtime::text::legacy;
 
 /// The condition to wait for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,10 +52,7 @@ impl Goal {
     /// The operation of the node's status, if this goal is about its result.
     pub(crate) fn operation_in<'a>(&self, node: &'a Node) -> Option<&'a Operation> {
         let operation = node.status.as_ref()?.operation.as_deref()?;
-        let category = match operation.category.as_str() {
-            "" => legacy::category(&operation.kind),
-            category => category,
-        };
+        let category = operation.category.as_str();
         let is_about_it = match self {
             Self::State(_) | Self::Staged | Self::Cleaned => category == "provision",
             Self::Power(PowerState::Off) => category == "power_off",

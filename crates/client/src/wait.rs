@@ -6,7 +6,6 @@ use bessemer_proto::message;
 use bessemer_proto::v1::{GetNodeRequest, GetOperationRequest, Node, Operation};
 use tokio::time::{Instant, sleep};
 
-use crate::upload::may_be_unknown;
 use crate::{Client, Error, Goal, Verdict};
 
 /// The pace and the limit of a wait.
@@ -54,13 +53,7 @@ impl Client {
     pub async fn wait_for_operation(&self, id: &str) -> Result<Operation, Error> {
         let request = message!(GetOperationRequest { operation: id.to_owned() });
         loop {
-            let operation = match self.wait_operation(request.clone()).await {
-                Err(Error::Refused(it)) if may_be_unknown(it.code) => {
-                    sleep(WaitOptions::default().interval).await;
-                    self.get_operation(request.clone()).await?
-                }
-                result => result?,
-            };
+            let operation = self.wait_operation(request.clone()).await?;
             if operation.ended_at.is_some() {
                 return Ok(operation);
             }
@@ -71,8 +64,7 @@ impl Client {
     /// work, and `observe` sees each reading.
     ///
     /// The result is that of the request's own operation, whatever later orders have done. The node
-    /// is then as that operation left it. A cluster below feature level 7 has no operations, and
-    /// its node is judged by its state.
+    /// is then as that operation left it. Without an operation, the node is judged by its state.
     ///
     /// # Errors
     /// [`WaitError`] if the goal is not reached.

@@ -4,8 +4,7 @@
 //! [`ConfigDrive::build`] creates the OpenStack layout, and [`read_file`] extracts one file. Both
 //! work in memory, and do no disk I/O.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod build;
 mod read;

@@ -81,9 +81,9 @@ fn runbook() -> Result<TemplateSpec> {
 }
 
 fn fleet(conductor: &ConductorId, incarnation: Incarnation) -> Result<Cluster> {
-    let mut cluster = Cluster { state: State::initial(), commands: 0 };
+    let mut cluster = Cluster { state: State::default(), commands: 0 };
     let cluster_id = ClusterId::new(Uuid::nil());
-    let feature_level = FeatureLevel::SUPPORTED;
+    let feature_level = FeatureLevel::CURRENT;
     cluster.apply(CommandBody::InitialiseCluster { cluster_id, feature_level })?;
     let registration = Box::new(Registration {
         incarnation,
@@ -147,8 +147,7 @@ fn main() -> Result<()> {
     options.runbooks.push(runbook()?);
     options.key_limits.push(KeyLimit::new("extra.rack".parse()?, 1));
     options.waits_for_release = true;
-    let mut terms = Terms::default();
-    terms.rollout = Some(Box::new(options));
+    let terms = Terms { rollout: Some(Box::new(options)), ..Terms::default() };
     let rollout = Uuid::nil().into();
     let create = CommandBody::CreateRollout {
         rollout,
@@ -156,7 +155,7 @@ fn main() -> Result<()> {
         nodes: (0..NODES).map(node).collect(),
         image_bytes: None,
     };
-    let (bytes, took) = time(|| cluster.apply(create.with_terms(terms, FeatureLevel::SUPPORTED)));
+    let (bytes, took) = time(|| cluster.apply(create.with_terms(terms)));
     println!("start of a rollout: {:.1} MB of events, applied in {took:.0?}", megabytes(bytes?));
     let (outcome, took) =
         time(|| cluster.apply(CommandBody::ReleaseTurn { rollout, node: node(0) }));

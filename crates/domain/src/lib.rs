@@ -6,21 +6,18 @@
 //! | [`machine`] | [`State`], commands and events. [`State::apply`] decides a command, and folds its events |
 //! | [`queries`] | readiness, previews, lookups, and the effects that a state asks for |
 //! | [`process`] | the logic of single processes: leases, workloads, the outbox and agents' tasks |
+//! | [`migrate`] | reads the snapshots and events of earlier releases, and converts them |
 //!
-//! Each layer imports only those above it in this table. The other modules are the paths of
-//! versions 0.1.0 and 0.2.0, and are kept for programs that were written against them.
+//! Each layer imports only those above it in this table.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 
 pub mod machine;
+pub mod migrate;
 pub mod model;
 pub mod process;
 pub mod queries;
-// The unit tests are built without it, which proves that no layer calls one of its methods.
-#[cfg(not(test))]
-mod released;
 
 pub use self::machine::{
     Accepted, BrokenChain, ChainVerifier, Command, CommandBody, Event, EventRecord, Outcome,
@@ -30,5 +27,3 @@ pub use self::model::{
     Cause, Details, EventHash, FeatureLevel, Invalid, Reason, Refused, Rejection, Remedy, Revision,
     Timestamp,
 };
-#[cfg(not(test))]
-pub use self::released::*;

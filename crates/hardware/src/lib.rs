@@ -4,8 +4,7 @@
 //! Every hardware type implements the contract of [`Bmc`]. `tests/hardware/conformance` tests that
 //! against third-party simulators.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod address;
 mod bmc;
@@ -27,8 +26,6 @@ mod ssh;
 mod system;
 
 pub use address::check_address;
-/// The former name of [`FenceCheck`].
-pub use bmc::FenceCheck as Entitled;
 pub use bmc::{Bmc, BootDevice, FenceCheck, Indicator, NetworkProtocol, unclaimed};
 pub use console::SerialConsole;
 pub use error::HardwareError;

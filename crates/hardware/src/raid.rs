@@ -89,7 +89,6 @@ pub struct Volume {
 
 /// The storage that a BMC knows of.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct StorageListing {
     /// The RAID volumes.
     pub volumes: Vec<Volume>,
@@ -101,7 +100,6 @@ pub struct StorageListing {
 
 /// A state that decides whether an operating system can see a drive or a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Condition {
     /// A healthy drive that has no RAID controller, or that its controller passes through.
     DirectDrive,

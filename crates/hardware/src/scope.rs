@@ -8,7 +8,6 @@ use crate::redfish::Readings;
 
 /// A finished request to a BMC. It holds neither bodies nor credentials.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Exchange<'a> {
     /// The method and path, or the command.
     pub request: &'a str,
@@ -25,7 +24,6 @@ type Observer = Arc<dyn Fn(&Exchange<'_>) + Send + Sync>;
 /// Calls that follow each other closely, such as those of one step. They share a reading of the
 /// machine until one of them sends a change, or a second passes without a request.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct Scope {
     pub(crate) readings: Readings,
     observer: Option<Observer>,

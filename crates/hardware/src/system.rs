@@ -26,7 +26,6 @@ pub struct SystemInfo {
 
 /// The progress of a boot, as the BMC reports it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct BootStatus {
     /// Whether the machine is on.
     pub is_on: bool,
@@ -36,7 +35,6 @@ pub struct BootStatus {
 
 /// A BMC's report of its boot modes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct BootModes {
     /// The mode that it shows for the next boot.
     pub shown: Option<BootMode>,

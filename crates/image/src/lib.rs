@@ -9,8 +9,7 @@
 //!
 //! The crate is independent of any transport: it has no HTTP, gRPC or async code.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 pub mod archive;
 pub mod boot;

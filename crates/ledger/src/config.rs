@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_domain::model::ids::ClusterId;
 use bessemer_runtime::tls::Transport;
 
 use crate::store::FILE_BYTES;
@@ -51,6 +52,10 @@ pub struct Config {
     pub event_file_bytes: u64,
     /// The transport to other members. Plaintext by default.
     pub transport: Transport,
+    /// With this id, the member founds no cluster, and refuses any other.
+    pub cluster_id: Option<ClusterId>,
+    /// The addresses in `members` replace those in the log, until [`crate::Ledger::record_move`].
+    pub members_moved: bool,
 }
 
 impl Config {
@@ -74,6 +79,8 @@ impl Config {
             cache_bytes: 64 << 20,
             event_file_bytes: FILE_BYTES,
             transport: Transport::plain(),
+            cluster_id: None,
+            members_moved: false,
         }
     }
 

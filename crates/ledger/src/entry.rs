@@ -4,13 +4,20 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 
-use bessemer_domain::{Command, FeatureLevel, Outcome, Revision};
+use bessemer_domain::CommandBody;
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::{Command, FeatureLevel, Outcome, Revision, Timestamp, Tip};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::MemberId;
 
 /// First byte of an encoded batch.
 const PLAIN: u8 = 1;
 const COMPRESSED: u8 = 2;
+/// No commands follow, but a [`Conversion`] as JSON.
+const CONVERSION: u8 = 3;
 
 /// From this length on a batch is compressed. Shorter ones would save the disk a page at most.
 const COMPRESSED_FROM_BYTES: usize = 8 << 10;
@@ -36,6 +43,12 @@ impl Encoded {
         let json = serde_json::to_vec(&command)
             .expect("commands hold only strings, numbers and string-keyed maps");
         Self { command: Arc::new(command), json: json.into() }
+    }
+
+    /// A command whose actor is the member itself.
+    pub(crate) fn own(member: MemberId, body: CommandBody) -> Self {
+        let now = Timestamp::from(bessemer_runtime::clock::now());
+        Self::new(Command::new(CommandId::new(Uuid::new_v4()), member.actor(), now, body))
     }
 
     /// Reads a command that another member encoded.
@@ -98,11 +111,25 @@ pub(crate) struct Batch {
     commands: Arc<Mutex<Option<Vec<Arc<Command>>>>>,
 }
 
+/// The entry that fixes the result of a conversion. The result is too large for the log, so a member
+/// receives it as a file before it receives the entry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Conversion {
+    /// The level of the result.
+    pub(crate) level: FeatureLevel,
+    /// The term in which the leader read its log.
+    pub(crate) term: u64,
+    /// The last event of the earlier release.
+    pub(crate) base: Tip,
+    /// SHA-256 of the file, hexadecimal.
+    pub(crate) sha256: String,
+}
+
 /// An entry that this version cannot read: a newer one wrote it, or it is damaged.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BatchError {
     #[error(
-        "format {format} of a batch of commands is unknown, {COMPRESSED} is the newest known; upgrade this member"
+        "format {format} of a batch of commands is unknown, {CONVERSION} is the newest known; upgrade this member"
     )]
     Format { format: u8 },
     #[error("a batch of commands ends early")]
@@ -114,11 +141,8 @@ pub(crate) enum BatchError {
 }
 
 impl Batch {
-    /// Encodes commands in a format that every member at feature level `level` can read.
-    pub(crate) fn pack<'a>(
-        commands: impl Iterator<Item = &'a Encoded> + Clone,
-        level: FeatureLevel,
-    ) -> Self {
+    /// Encodes commands.
+    pub(crate) fn pack<'a>(commands: impl Iterator<Item = &'a Encoded> + Clone) -> Self {
         let size: usize = commands.clone().map(|command| command.json.len() + LENGTH_BYTES).sum();
         let mut bytes = BytesMut::with_capacity(size + 1);
         bytes.put_u8(PLAIN);
@@ -128,8 +152,7 @@ impl Batch {
             bytes.put_slice(json);
         }
         let commands = commands.map(|encoded| Arc::clone(&encoded.command)).collect();
-        let compresses = size >= COMPRESSED_FROM_BYTES && level >= FeatureLevel::COMPRESSES_ENTRIES;
-        let compressed = if compresses { compress(&bytes[1..]) } else { None };
+        let compressed = (size >= COMPRESSED_FROM_BYTES).then(|| compress(&bytes[1..])).flatten();
         let bytes = compressed.unwrap_or_else(|| bytes.freeze());
         Self { bytes, commands: Arc::new(Mutex::new(Some(commands))) }
     }
@@ -140,13 +163,35 @@ impl Batch {
         if let Some(packed) = packed {
             return Ok(Commands::Packed(packed.into_iter()));
         }
+        Ok(Commands::Encoded { rest: self.plain()?, position: 0 })
+    }
+
+    /// The JSON of each command, which may be in the form of an earlier release.
+    pub(crate) fn texts(&self) -> Result<Vec<Bytes>, BatchError> {
+        let (mut rest, mut texts) = (self.plain()?, Vec::new());
+        while !rest.is_empty() {
+            texts.push(take_text(&mut rest)?);
+        }
+        Ok(texts)
+    }
+
+    fn plain(&self) -> Result<Bytes, BatchError> {
         let mut rest = self.bytes.clone();
-        let rest = match rest.try_get_u8().map_err(|_| BatchError::Short)? {
-            PLAIN => rest,
-            COMPRESSED => decompress(&rest).map_err(BatchError::Compressed)?,
-            format => return Err(BatchError::Format { format }),
-        };
-        Ok(Commands::Encoded { rest, position: 0 })
+        match rest.try_get_u8().map_err(|_| BatchError::Short)? {
+            PLAIN => Ok(rest),
+            COMPRESSED => decompress(&rest).map_err(BatchError::Compressed),
+            CONVERSION => Ok(Bytes::new()),
+            format => Err(BatchError::Format { format }),
+        }
+    }
+
+    pub(crate) fn of_conversion(conversion: &Conversion) -> Self {
+        let json = serde_json::to_vec(conversion).expect("it holds only numbers and text");
+        Self::from_bytes([&[CONVERSION], json.as_slice()].concat().into())
+    }
+
+    pub(crate) fn conversion(&self) -> Option<Conversion> {
+        serde_json::from_slice(self.bytes.strip_prefix(&[CONVERSION])?).ok()
     }
 
     pub(crate) fn from_bytes(bytes: Bytes) -> Self {
@@ -216,10 +261,12 @@ impl Iterator for Commands {
 }
 
 fn take_command(rest: &mut Bytes, position: usize) -> Result<Arc<Command>, BatchError> {
+    decode(&take_text(rest)?).map_err(|source| BatchError::Command { position, source })
+}
+
+fn take_text(rest: &mut Bytes) -> Result<Bytes, BatchError> {
     let length = rest.try_get_u32().map_err(|_| BatchError::Short)? as usize;
-    let command = decode(rest.get(..length).ok_or(BatchError::Short)?);
-    rest.advance(length);
-    command.map_err(|source| BatchError::Command { position, source })
+    (length <= rest.len()).then(|| rest.split_to(length)).ok_or(BatchError::Short)
 }
 
 /// The result of applying a batch.
@@ -233,9 +280,7 @@ pub(crate) struct Applied {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::model::ids::{ClusterId, CommandId};
-    use bessemer_domain::{CommandBody, Timestamp};
-    use uuid::Uuid;
+    use bessemer_domain::model::ids::ClusterId;
 
     use super::*;
 
@@ -246,7 +291,7 @@ mod tests {
             Timestamp::from_micros(7),
             CommandBody::InitialiseCluster {
                 cluster_id: ClusterId::new(Uuid::nil()),
-                feature_level: FeatureLevel::SUPPORTED,
+                feature_level: FeatureLevel::CURRENT,
             },
         )
     }
@@ -261,15 +306,15 @@ mod tests {
         Batch::from_bytes(Bytes::from_static(bytes))
     }
 
-    fn packed(count: u128, level: FeatureLevel) -> Batch {
+    fn packed(count: u128) -> Batch {
         let encoded: Vec<_> = (0..count).map(command).map(Encoded::new).collect();
-        Batch::pack(encoded.iter(), level)
+        Batch::pack(encoded.iter())
     }
 
     #[test]
     fn decodes_same_commands_as_cached() {
         for count in [0, 3, 300] {
-            let packed = packed(count, FeatureLevel::SUPPORTED);
+            let packed = packed(count);
             let wanted: Vec<_> = (0..count).map(command).map(Arc::new).collect();
             assert_eq!(packed.all().unwrap(), wanted);
             assert_eq!(packed.all().unwrap(), wanted, "once they were taken, they are read");
@@ -278,17 +323,17 @@ mod tests {
     }
 
     #[test]
-    fn compresses_large_batches_if_feature_level_allows() {
-        let [small, early, large] = [(3, 3), (300, 2), (300, 3)]
-            .map(|(count, level)| packed(count, FeatureLevel(level)).bytes);
-        assert_eq!([small[0], early[0], large[0]], [PLAIN, PLAIN, COMPRESSED]);
-        assert!(large.len() < early.len() / 4, "{} of {}", large.len(), early.len());
-        assert_eq!(zstd::decode_all(&large[1..]).unwrap(), early[1..]);
+    fn compresses_large_batches() {
+        let [small, large] = [3, 300].map(|count| packed(count).bytes);
+        assert_eq!([small[0], large[0]], [PLAIN, COMPRESSED]);
+        let plain = zstd::decode_all(&large[1..]).unwrap();
+        assert!(large.len() < plain.len() / 4, "{} of {}", large.len(), plain.len());
+        assert!(plain.starts_with(&small[1..]));
     }
 
     #[test]
     fn rejects_truncated_or_oversized_frame() {
-        let whole = packed(300, FeatureLevel::SUPPORTED).bytes;
+        let whole = packed(300).bytes;
         let bomb = compress(&vec![0; PLAIN_BYTES_MAX as usize + 1]).unwrap();
         for bytes in (1..whole.len()).map(|length| whole.slice(..length)).chain([bomb]) {
             assert!(matches!(Batch::from_bytes(bytes).all(), Err(BatchError::Compressed(_))));
@@ -305,7 +350,7 @@ mod tests {
 
     #[test]
     fn rejects_malformed_batches() {
-        let whole = packed(1, FeatureLevel::SUPPORTED).bytes;
+        let whole = packed(1).bytes;
         let cut = Batch::from_bytes(whole.slice(..whole.len() - 1));
         assert!(matches!(cut.all(), Err(BatchError::Short)));
         assert!(matches!(batch(&[]).all(), Err(BatchError::Short)));

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bessemer_domain::migrate::log::MissingEvents;
 use bessemer_domain::{FeatureLevel, Revision};
 
 /// The remedy for a member whose stored data is damaged.
@@ -29,6 +30,13 @@ pub enum OpenError {
         "the cluster uses feature level {level}, this version supports {supported}; upgrade this member"
     )]
     TooOld { level: FeatureLevel, supported: FeatureLevel },
+    /// The data is an earlier release's, and cannot be converted.
+    #[error(
+        "{} holds data of an earlier release, which cannot be converted: {missing}. Nothing was changed. \
+         Start the earlier release once, which rebuilds them from its log; stop it, and upgrade again",
+        path.display()
+    )]
+    Unconvertible { path: PathBuf, missing: MissingEvents },
     /// Raft did not start.
     #[error("raft did not start: {reason}")]
     Raft { reason: String },
@@ -73,12 +81,7 @@ pub enum ProposeError {
         "a command has more than {levels_max} levels of nested objects and lists; reduce the nesting"
     )]
     TooDeep { levels_max: usize },
-    /// The commands need a higher feature level than the cluster has.
-    #[error(
-        "this needs feature level {needed}, and the cluster has {level}: some members still run an older version; \
-         upgrade all of them first"
-    )]
-    NotYetSupported { needed: FeatureLevel, level: FeatureLevel },
+
     /// This member has failed or was shut down.
     #[error("this member has stopped: {reason}")]
     Stopped { reason: String },

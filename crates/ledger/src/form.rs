@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::ClusterId;
+use bessemer_domain::{CommandBody, FeatureLevel};
 use futures::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -19,11 +19,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
+use crate::entry::Encoded;
 use crate::network::{BadAddress, from_message, to_message};
 use crate::propose::Proposer;
 use crate::route::Route;
 use crate::standing::{Admission, MemberIdentity};
-use crate::upgrade::{own_command, supported_by_all};
 use crate::view::View;
 use crate::{MemberAddress, MemberId};
 
@@ -187,11 +187,10 @@ impl Bootstrap {
     }
 
     async fn name(&self) -> Result<(), crate::propose::Refused> {
-        // An unreachable member may support a lower level. Start at the lowest, and raise it later.
-        let feature_level = supported_by_all(&self.route).await.unwrap_or_default();
         let cluster_id = ClusterId::new(Uuid::new_v4());
-        let body = CommandBody::InitialiseCluster { cluster_id, feature_level };
-        let command = own_command(self.route.member_id, body);
+        let body =
+            CommandBody::InitialiseCluster { cluster_id, feature_level: FeatureLevel::CURRENT };
+        let command = Encoded::own(self.route.member_id, body);
         self.proposer.propose(vec![command], false).await.map(drop)
     }
 }

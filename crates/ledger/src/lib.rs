@@ -5,8 +5,7 @@
 //! entries with the pure core of `bessemer-domain`, and stores the events for reads and watches.
 //! The ledger has no logic about nodes.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 pub mod backup;
 mod catch_up;
@@ -16,6 +15,7 @@ mod checked_file;
 mod config;
 #[cfg(test)]
 mod conformance;
+mod conversion;
 mod data_dir;
 mod entry;
 mod error;
@@ -27,7 +27,7 @@ mod machine;
 mod member;
 mod membership;
 mod network;
-mod options;
+
 mod propose;
 mod raft;
 mod read;
@@ -37,16 +37,16 @@ mod route;
 mod standing;
 mod status;
 mod store;
-mod upgrade;
+
 mod view;
 mod watch;
 
 pub use change::{Change, ChangeError, Changed};
 pub use config::Config;
+pub use conversion::UNAPPLIED_FILE;
 pub use error::{OpenError, ProposeError, ReadError, SnapshotError, StoreError, WatchError};
 pub use ledger::{Ledger, Proposed};
 pub use member::{MemberAddress, MemberId};
 pub use network::{PeerService, RaftServiceServer};
-pub use options::Options;
-pub use status::{MemberStatus, Status};
+pub use status::{MemberStatus, PendingConversion, Status};
 pub use store::StoredEvent;

@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use bessemer_domain::migrate::Reader;
+use bessemer_domain::migrate::log::founding_level;
 use bessemer_domain::{Command, FeatureLevel, Outcome, State, Tip};
 use bessemer_runtime::chain;
 use futures::{Stream, StreamExt};
@@ -15,7 +17,7 @@ use crate::entry::{Applied, Batch, BatchError};
 use crate::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::store::{SnapshotFile, Store};
 use crate::view::{View, ViewWriter};
-use crate::{OpenError, StoreError};
+use crate::{OpenError, StoreError, conversion};
 
 /// The number of commands that are decoded and then applied under one lock. It bounds the wait of
 /// readers, and keeps the commands in the CPU cache.
@@ -30,6 +32,8 @@ const COMMANDS_IN_TURN: usize = 256;
 pub(crate) struct StateMachine {
     store: Arc<Store>,
     published: ViewWriter,
+    /// The level of the data, until it is converted. Commands are skipped meanwhile.
+    old_level: Option<FeatureLevel>,
     last_applied: Option<LogId>,
     membership: StoredMembership,
     tip: watch::Sender<Tip>,
@@ -49,36 +53,64 @@ impl StateMachine {
     pub(crate) fn open(
         store: Arc<Store>,
         in_use: TaskTrackerToken,
-    ) -> Result<(Self, Views), StoreError> {
+    ) -> Result<(Self, Views), OpenError> {
         let (published, view) = ViewWriter::new();
         let (tip, tips) = watch::channel(Tip::default());
         let mut machine = Self {
             store,
             published,
+            old_level: None,
             last_applied: None,
             membership: StoredMembership::default(),
             tip,
             in_use,
         };
-        if let Some(snapshot) = machine.store.snapshot()? {
-            let state = machine.store.read_snapshot(&snapshot)?;
-            machine.store.expect_tip(state.tip())?;
-            machine.adopt(state, &snapshot.record.meta);
-        }
+        let snapshot = machine.store.snapshot()?;
+        let reader = machine.store.read_snapshot(snapshot.as_ref())?;
+        machine.adopt(reader, &snapshot.map(|it| it.record.meta).unwrap_or_default())?;
         Ok((machine, Views { view, tip: tips }))
     }
 
-    fn adopt(&mut self, state: State, meta: &SnapshotMeta) {
-        *self.published.change() = state;
+    fn adopt(&mut self, reader: Reader, meta: &SnapshotMeta) -> Result<(), OpenError> {
+        self.old_level = old_level(conversion::level_of(&self.store, &reader)?)?;
+        *self.published.change() = match self.old_level {
+            None => reader.into_state(),
+            Some(_) => conversion::site_of(&self.store, reader)?,
+        };
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.publish();
+        Ok(())
     }
 
     fn publish(&self) {
-        let tip = self.published.state().tip();
-        self.published.publish(self.last_applied);
-        self.tip.send_if_modified(|published| std::mem::replace(published, tip) != tip);
+        self.published.publish(self.last_applied, self.old_level);
+        if self.old_level.is_none() {
+            let tip = self.published.state().tip();
+            self.tip.send_if_modified(|published| std::mem::replace(published, tip) != tip);
+        }
+    }
+
+    /// Installs the result of the first conversion that counts.
+    async fn convert(&mut self, batch: &Batch, log_id: LogId) -> io::Result<()> {
+        let Some(conversion) = conversion::counting(batch, log_id) else { return Ok(()) };
+        let store = Arc::clone(&self.store);
+        let state = blocking(move || conversion::install(&store, &conversion)).await?;
+        tracing::info!(level = %FeatureLevel::CURRENT, revision = %state.tip().revision, "the data is converted");
+        *self.published.change() = state;
+        self.old_level = None;
+        Ok(())
+    }
+
+    /// A member without a snapshot and events learns the level of its log from the first command.
+    fn note_founding(&mut self, batch: &Batch) -> io::Result<()> {
+        if self.old_level.is_none() && self.published.state().cluster_id().is_none() {
+            let texts = batch.texts().map_err(io::Error::other)?;
+            if let Some(level) = texts.iter().find_map(|json| founding_level(json)) {
+                self.old_level = old_level(level).map_err(io::Error::other)?;
+            }
+        }
+        Ok(())
     }
 
     /// Applies the commands of an entry, and reports each outcome.
@@ -114,15 +146,17 @@ impl StateMachine {
             on_outcome(outcome);
             events
         });
-        self.store.add(events).map_err(io::Error::other)?;
-        check_supported(&state).map_err(io::Error::other)
+        self.store.add(events).map_err(io::Error::other)
     }
 }
 
-/// Fails if this version does not support the cluster's feature level.
-pub(crate) fn check_supported(state: &State) -> Result<(), OpenError> {
-    let (level, supported) = (state.feature_level(), FeatureLevel::SUPPORTED);
-    if level > supported { Err(OpenError::TooOld { level, supported }) } else { Ok(()) }
+/// The level, if it is lower than this version's. Fails if it is higher.
+pub(crate) fn old_level(level: FeatureLevel) -> Result<Option<FeatureLevel>, OpenError> {
+    let supported = FeatureLevel::CURRENT;
+    if level > supported {
+        return Err(OpenError::TooOld { level, supported });
+    }
+    Ok((level < supported).then_some(level))
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -141,8 +175,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let mut outcomes = Vec::new();
+            if let EntryPayload::Normal(batch) = &entry.payload {
+                self.note_founding(batch)?;
+            }
             match entry.payload {
                 EntryPayload::Blank => {}
+                EntryPayload::Normal(batch) if self.old_level.is_some() => {
+                    self.convert(&batch, entry.log_id).await?
+                }
                 EntryPayload::Normal(batch) => {
                     let is_awaited = responder.is_some();
                     self.apply_batch(&batch, entry.log_id, |outcome| {
@@ -167,10 +207,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
+        if self.old_level.is_some() && !force {
+            return None;
+        }
+        Some(self.get_snapshot_builder().await)
+    }
+
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
             store: Arc::clone(&self.store),
-            state: Arc::new(self.published.state().clone()),
+            state: self.old_level.is_none().then(|| Arc::new(self.published.state().clone())),
             meta: SnapshotMeta {
                 last_log_id: self.last_applied,
                 last_membership: self.membership.clone(),
@@ -186,16 +233,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> io::Result<()> {
         let store = Arc::clone(&self.store);
         let meta = meta.clone();
-        let (state, meta) = blocking(move || {
-            let state = store.read_snapshot(&snapshot)?;
-            store.expect_tip(state.tip())?;
+        let (reader, meta) = blocking(move || {
+            let reader = store.read_snapshot(Some(&snapshot))?;
             store.install_snapshot(&snapshot, &meta)?;
-            Ok((state, meta))
+            Ok((reader, meta))
         })
         .await?;
-        check_supported(&state).map_err(io::Error::other)?;
-        self.adopt(state, &meta);
-        Ok(())
+        self.adopt(reader, &meta).map_err(io::Error::other)
     }
 
     async fn get_current_snapshot(
@@ -211,7 +255,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
     store: Arc<Store>,
-    state: Arc<State>,
+    /// `None` until the data is converted.
+    state: Option<Arc<State>>,
     meta: SnapshotMeta,
     _in_use: TaskTrackerToken,
 }
@@ -222,7 +267,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(
         &mut self,
     ) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>> {
-        let (store, state) = (Arc::clone(&self.store), Arc::clone(&self.state));
+        let state =
+            self.state.clone().ok_or_else(|| io::Error::other("the data is not converted yet"))?;
+        let store = Arc::clone(&self.store);
         let meta = self.meta.clone();
         let snapshot = blocking(move || store.write_snapshot(&state, meta)).await?;
         Ok(openraft::Snapshot { meta: snapshot.record.meta.clone(), snapshot })

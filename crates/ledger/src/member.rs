@@ -35,3 +35,10 @@ impl From<u64> for MemberId {
         Self(id)
     }
 }
+
+impl MemberId {
+    /// The actor of the member's own commands and events.
+    pub(crate) fn actor(self) -> String {
+        format!("member/{self}")
+    }
+}

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::{Revision, State};
+use bessemer_domain::Revision;
 use bessemer_proto::raft::v1 as pb;
 use openraft::errors::{ClientWriteError, RaftError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -244,7 +244,7 @@ impl Worker {
 
     async fn write(&self, proposals: &[Proposal]) -> Result<Committed, Failure> {
         let commands = proposals.iter().flat_map(|proposal| &proposal.commands);
-        let batch = Batch::pack(commands, self.view.look(State::feature_level));
+        let batch = Batch::pack(commands);
         let written = self.route.raft.client_write(batch).await;
         match written {
             Ok(response) => {

@@ -33,7 +33,9 @@ pub(crate) async fn recover(
     // With other members, events can be ahead of an undamaged log: they are sent before a snapshot, and an entry that a quorum
     // has is applied before it is synced here. The end mark tells these cases from a loss.
     let (applied, membership) = machine.applied_state().await.map_err(failed)?;
-    if stored <= view.look(|state| state.tip().revision)
+    // Old commands cannot be decided here. Their events count, even if the log has lost them.
+    if view.reached().unconverted.is_some()
+        || stored <= view.look(|state| state.tip().revision)
         || (log.has_mark() && membership.nodes().count() > 1)
     {
         return Ok(());

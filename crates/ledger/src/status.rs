@@ -1,5 +1,6 @@
 //! The status of a member and its peers.
 
+use bessemer_domain::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 use crate::MemberId;
@@ -29,6 +30,17 @@ pub struct Status {
     pub waits_for: Option<String>,
     /// Why it has stopped, if it has.
     pub failure: Option<String>,
+    /// Set while its data is an earlier release's. It serves no request until that is converted.
+    pub conversion: Option<PendingConversion>,
+}
+
+/// Data that is yet to be converted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingConversion {
+    /// The level of the data.
+    pub level: FeatureLevel,
+    /// The voters that may have the last events, and do not respond. Only the leader knows.
+    pub missing: Vec<MemberId>,
 }
 
 /// One member, as another sees it.
@@ -53,6 +65,7 @@ impl Status {
         metrics: &RaftMetrics,
         leader: Option<MemberId>,
         admission: &Admission,
+        conversion: Option<PendingConversion>,
     ) -> Self {
         let failed = metrics.running_state.as_ref().err().map(ToString::to_string);
         let (waits_for, refused) = match admission {
@@ -73,6 +86,7 @@ impl Status {
             members: known_members(metrics, leader),
             waits_for,
             failure: refused.or(failed),
+            conversion,
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use bessemer_domain::State;
+use bessemer_domain::{FeatureLevel, State};
 use tokio::sync::watch;
 
 use crate::raft::LogId;
@@ -14,10 +14,20 @@ use crate::raft::LogId;
 /// The state machine's progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Progress {
-    /// The newest applied entry.
+    /// The newest applied entry. `None` while the data waits for its conversion.
     pub(crate) last_applied: Option<LogId>,
     /// Whether the cluster has its identity.
     pub(crate) is_named: bool,
+    /// Set while the data is an earlier release's. The state then has only the site.
+    pub(crate) unconverted: Option<Unconverted>,
+}
+
+/// Data that waits for its conversion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Unconverted {
+    pub(crate) level: FeatureLevel,
+    /// The newest committed entry that the state machine has passed without applying it.
+    pub(crate) last_skipped: Option<LogId>,
 }
 
 impl Progress {
@@ -43,7 +53,7 @@ pub(crate) struct ViewWriter {
 
 impl ViewWriter {
     pub(crate) fn new() -> (Self, View) {
-        let state = Arc::new(RwLock::new(State::initial()));
+        let state = Arc::new(RwLock::new(State::default()));
         let (sender, reached) = watch::channel(Progress::default());
         let view = View { state: Arc::clone(&state), reached };
         (Self { state, reached: sender }, view)
@@ -56,9 +66,18 @@ impl ViewWriter {
     }
 
     /// Notifies waiters that the state has reached `last_applied`.
-    pub(crate) fn publish(&self, last_applied: Option<LogId>) {
-        let is_named = self.state().cluster_id().is_some();
-        self.reached.send_replace(Progress { last_applied, is_named });
+    pub(crate) fn publish(&self, last_applied: Option<LogId>, old_level: Option<FeatureLevel>) {
+        self.reached.send_replace(match old_level {
+            None => Progress {
+                last_applied,
+                is_named: self.state().cluster_id().is_some(),
+                unconverted: None,
+            },
+            Some(level) => Progress {
+                unconverted: Some(Unconverted { level, last_skipped: last_applied }),
+                ..Progress::default()
+            },
+        });
     }
 
     pub(crate) fn state(&self) -> RwLockReadGuard<'_, State> {

@@ -2,8 +2,7 @@
 //! is killed with its descendants when the run ends. The agent uses them for plug-ins, and the
 //! conductor for playbooks and health commands.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;

@@ -7,7 +7,6 @@ use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 /// Delays that double up to a maximum. Each is between half and all of its nominal length, so that
 /// clients which lost the same server do not retry at the same time.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Backoff {
     builder: ExponentialBuilder,
     delays: ExponentialBackoff,

@@ -17,7 +17,6 @@ static REFERENCES: RwLock<[Option<Reading>; 2]> = RwLock::new([None; 2]);
 
 /// The time that a clock showed at some moment.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Reading {
     time: SystemTime,
     at: Instant,
@@ -55,7 +54,7 @@ pub fn set_majority(time: SystemTime) -> Reading {
     reading
 }
 
-/// Records the majority's time from a member's response. Older members send none.
+/// Records the majority's time from a member's response.
 pub fn follow(time: Option<impl TryInto<SystemTime>>, sent: Instant) {
     if let Some(reading) = time.and_then(|time| Reading::of_response(time, sent)) {
         REFERENCES.write().unwrap_or_else(PoisonError::into_inner)[1] = Some(reading);

@@ -10,7 +10,6 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 /// Passes the bytes of each message through.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct BytesCodec;
 
 impl Codec for BytesCodec {

@@ -6,8 +6,6 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use bessemer_text::legacy;
-
 /// Anyone can cause a contact, so their number and size are bounded.
 const CONTACTS_MAX: usize = 1000;
 const TEXT_CHARS_MAX: usize = 300;
@@ -25,7 +23,6 @@ pub const DOWNLOAD: &str = "download";
 
 /// A contact.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Contact {
     /// [`TLS`], [`LOOKUP`], [`SCRIPT`] or [`DOWNLOAD`].
     pub kind: String,
@@ -52,12 +49,10 @@ impl Contact {
         }
     }
 
-    /// Adds the position of a download. Older releases send no `file`, and only the text.
+    /// Adds the position of a download.  An empty `file` means that there is none.
     #[must_use]
     pub fn with_download(mut self, file: &str, end: u64, size: u64) -> Self {
-        let given =
-            if file.is_empty() { legacy::download(&self.text) } else { Some((file, end, size)) };
-        self.download = given.map(|(file, end, size)| (bounded(file), end, size));
+        self.download = (!file.is_empty()).then(|| (bounded(file), end, size));
         self
     }
 

@@ -5,7 +5,6 @@ use std::path::Path;
 
 /// The space of a file system.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Space {
     /// The bytes that an unprivileged process can still write.
     pub free_bytes: u64,

@@ -1,8 +1,7 @@
 //! Code that all Bessemer binaries share: configuration, telemetry, TLS, monitoring and shutdown.
 //! It has no domain logic.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod backoff;
 pub mod clock;

@@ -9,12 +9,10 @@ use crate::site_files::SiteFiles;
 
 /// The values of the settings `proxy` and `no_proxy`. The default connects directly.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Proxy(Option<Box<reqwest::Proxy>>);
 
 /// An unusable proxy setting. The value is not quoted, because it can contain a password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidProxy {
     /// The value of `proxy` is not the URL of an HTTP proxy.
     #[error(
@@ -80,7 +78,6 @@ impl Proxy {
 
 /// The proxy of a service: the site's, if that has the setting, and else that of its own file.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct ProxyChoice {
     own: Proxy,
     files: SiteFiles,

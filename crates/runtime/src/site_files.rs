@@ -14,7 +14,6 @@ pub const OIDC_CA: &str = "oidc-ca.pem";
 
 /// The place of these files for one process. The default has none.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct SiteFiles(Option<PathBuf>);
 
 impl SiteFiles {

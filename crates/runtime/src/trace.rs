@@ -81,7 +81,6 @@ pub fn set_error(span: &Span, message: String) {
 
 /// A span that ends now, and may have started in another process.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Finished {
     id: Trace,
     name: String,

@@ -60,7 +60,7 @@ impl std::fmt::Debug for KeyRing {
 }
 
 impl KeyRing {
-    /// Reads the file: `NAME BASE64` in each line, as [`draw_key`] writes them, the newest first. Empty lines and those that
+    /// Reads the file: `NAME BASE64` in each line, as [`generate_key`] writes them, the newest first. Empty lines and those that
     /// begin with `#` do not count.
     ///
     /// # Errors
@@ -181,12 +181,6 @@ pub fn generate_key() -> String {
     format!("k{} {key}", bessemer_random::hex::<4>())
 }
 
-/// The released form of [`generate_key`]. It never returns `None`.
-#[must_use]
-pub fn draw_key() -> Option<String> {
-    Some(generate_key())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -194,7 +188,7 @@ mod tests {
     #[test]
     fn reloads_immediately_for_unknown_key() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let (old, new) = (draw_key().unwrap(), draw_key().unwrap());
+        let (old, new) = (generate_key(), generate_key());
         let name = |line: &str| line.split_whitespace().next().unwrap().to_owned();
         std::fs::write(file.path(), &old).unwrap();
         let ring = KeyRing::open(file.path()).unwrap();
@@ -206,7 +200,7 @@ mod tests {
 
     #[test]
     fn reports_errors_without_quoting_keys() {
-        let good = draw_key().unwrap();
+        let good = generate_key();
         assert_eq!(parse(&format!("# newest first\n\n{good}\n")).unwrap().len(), 1);
         for wrong in ["", "k1", "k1 c2hvcnQ", &format!("{good}\n{good}"), "k_1 AAAA"] {
             let error = parse(wrong).err().unwrap();

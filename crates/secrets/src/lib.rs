@@ -5,8 +5,7 @@
 //! Values that were stored before keys were configured are read as plaintext, and sealed at their
 //! next write.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod config_drive;
 mod keys;
@@ -17,10 +16,8 @@ mod unusable;
 mod values;
 
 pub use self::config_drive::{has_unsealed_drive, opened_drive, requested_drive, shown_drive};
-pub use self::keys::{InvalidKeyRing, KeyRing, draw_key, generate_key};
+pub use self::keys::{InvalidKeyRing, KeyRing, generate_key};
 pub use self::registry::{check_pull_secrets, explain_login, registry_login};
-pub use self::seal::{
-    NotOpened, has_unsealed, keys_needed, opened, opened_instance_info, opened_step,
-};
+pub use self::seal::{NotOpened, has_unsealed, keys_needed, opened, opened_step};
 pub use self::unusable::unusable_keys;
 pub use self::values::{Section, node_values};

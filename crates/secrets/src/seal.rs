@@ -255,18 +255,6 @@ pub fn opened(
     opened_map(keys, node, "driver_info", driver_info)
 }
 
-/// As [`opened`], for `instance_info`.
-///
-/// # Errors
-/// [`NotOpened`] naming the secret.
-pub fn opened_instance_info(
-    keys: Option<&KeyRing>,
-    node: NodeId,
-    instance_info: &JsonMap,
-) -> Result<JsonMap, NotOpened> {
-    opened_map(keys, node, "instance_info", instance_info)
-}
-
 fn opened_map(
     keys: Option<&KeyRing>,
     node: NodeId,
@@ -314,7 +302,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::draw_key;
+    use crate::generate_key;
 
     fn ring(lines: &[&str]) -> (tempfile::NamedTempFile, KeyRing) {
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -351,7 +339,7 @@ mod tests {
 
     #[test]
     fn seal_hides_secrets_and_round_trips() {
-        let (_file, ring) = ring(&[&draw_key().unwrap()]);
+        let (_file, ring) = ring(&[&generate_key()]);
         let sealed = sealed_info(&ring, node(1), info());
         let text = serde_json::to_string(&sealed).unwrap();
         for secret in ["hunter2", "1234", "t0ken", "in a list"] {
@@ -367,7 +355,7 @@ mod tests {
 
     #[test]
     fn seal_leaves_listed_public_keys_in_the_clear() {
-        let (_file, ring) = ring(&[&draw_key().unwrap()]);
+        let (_file, ring) = ring(&[&generate_key()]);
         let public: JsonMap = PUBLIC.iter().map(|key| ((*key).to_owned(), json!("x"))).collect();
         assert_eq!(sealed_info(&ring, node(1), public.clone()), public);
         assert_eq!(mask::masked(&public), public);
@@ -376,7 +364,7 @@ mod tests {
 
     #[test]
     fn public_value_that_0_3_sealed_opens_and_survives_a_rotation() {
-        let [old, new] = [(); 2].map(|()| draw_key().unwrap());
+        let [old, new] = [(); 2].map(|()| generate_key());
         let (_file, old_ring) = ring(&[&old]);
         let (_file, both) = ring(&[&new, &old]);
         for key in PUBLIC {
@@ -392,7 +380,7 @@ mod tests {
 
     #[test]
     fn unseals_only_for_same_node_and_field() {
-        let (_file, ring) = ring(&[&draw_key().unwrap()]);
+        let (_file, ring) = ring(&[&generate_key()]);
         let sealed = sealed_info(&ring, node(1), info());
         let error = opened(Some(&ring), node(2), &sealed).unwrap_err();
         assert!(matches!(error, NotOpened::Wrong { .. }), "{error}");
@@ -409,7 +397,7 @@ mod tests {
 
     #[test]
     fn seals_with_newest_key_and_unseals_with_any() {
-        let (old, new) = (draw_key().unwrap(), draw_key().unwrap());
+        let (old, new) = (generate_key(), generate_key());
         let (_old_file, old_ring) = ring(&[&old]);
         let (_both_file, both) = ring(&[&new, &old]);
         let (_new_file, new_ring) = ring(&[&new]);
@@ -424,7 +412,7 @@ mod tests {
 
     #[test]
     fn seals_volume_target_secrets() {
-        let (_file, ring) = ring(&[&draw_key().unwrap()]);
+        let (_file, ring) = ring(&[&generate_key()]);
         let spec = VolumeTargetSpec {
             node: node(1),
             volume_type: "iscsi".into(),
@@ -442,7 +430,7 @@ mod tests {
 
     #[test]
     fn seals_step_arguments() {
-        let (_file, ring) = ring(&[&draw_key().unwrap()]);
+        let (_file, ring) = ring(&[&generate_key()]);
         let args = json!({"license_key": "hunter2", "version": "7", "key_bits": 2048});
         let step = RequestedStep {
             step: "flash".into(),
@@ -472,7 +460,7 @@ mod tests {
 
     #[test]
     fn rejects_secrets_in_rollout() {
-        let (_file, ring) = ring(&[&draw_key().unwrap()]);
+        let (_file, ring) = ring(&[&generate_key()]);
         let rollout = |args: Value| -> CommandBody {
             let deployment = json!({
                 "image": null, "deploy_interface": "custom-agent", "image_download_source": "local",
@@ -492,7 +480,7 @@ mod tests {
 
     #[test]
     fn passes_plaintext_through() {
-        let (_file, ring) = ring(&[&draw_key().unwrap()]);
+        let (_file, ring) = ring(&[&generate_key()]);
         assert_eq!(opened(Some(&ring), node(1), &info()).unwrap(), info());
         assert_eq!(opened(None, node(1), &info()).unwrap(), info());
     }

@@ -7,7 +7,6 @@ use crate::{KeyRing, NotOpened};
 
 /// A field of a node in which values may be sealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Section {
     /// `driver_info`.
     DriverInfo,

@@ -4,8 +4,7 @@
 //! An [`Agent`] executes the tasks: the agent on the machine, or the conductor's adapter for
 //! ironic-python-agent.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod span;
 

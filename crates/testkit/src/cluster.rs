@@ -79,7 +79,7 @@ impl Options {
     }
 }
 
-/// A replicated cluster without TLS or sealing, on which released programs and the benchmarks rely.
+/// A replicated cluster without TLS or sealing, on which the benchmarks rely.
 impl Default for Options {
     fn default() -> Self {
         Self {

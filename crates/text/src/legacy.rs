@@ -5,43 +5,6 @@
 //! otherwise asks this module. The wording that is read here never changes. Add no reader for a new
 //! fact: give it a field.
 
-/// A cause's name, and its fields.
-pub type Cause<'a> = (&'static str, Vec<(&'static str, &'a str)>);
-
-/// The starts of what follows a node's name in a rejection, with their causes.
-const OF_NODES: [(&str, &str); 15] = [
-    ("has allocation ", "NODE_ALLOCATED"),
-    ("is allocated to ", "NODE_ALLOCATED"),
-    ("is not the node of the order's allocation", "ALLOCATION_ENDED"),
-    ("is not the node of allocation ", "ALLOCATION_MISMATCH"),
-    ("has gone to another project", "ALLOCATION_MISMATCH"),
-    ("is being undeployed, which would end", "NODE_NOT_ALLOCATABLE"),
-    ("has resource class ", "NODE_NOT_ALLOCATABLE"),
-    ("does not have all the traits", "NODE_NOT_ALLOCATABLE"),
-    ("got another deployment", "DEPLOYMENT_CHANGED"),
-    ("differs from the preview", "PREVIEW_OUTDATED"),
-    ("has changed since the order was refused", "PREVIEW_OUTDATED"),
-    ("is held since a restore", "RESTORE_HOLD"),
-    ("is observe_only", "OBSERVE_ONLY"),
-    ("has a BMC that reports the machine of", "MACHINE_TAKEN"),
-    ("cannot be changed in this way", "NETWORK_CONFLICT"),
-];
-
-/// The cause of an invalid field that the ledger has stored below feature level 8.
-#[must_use]
-pub fn cause_of_invalid<'a>(field: &str, value: &'a str, reason: &'a str) -> Option<Cause<'a>> {
-    if field == "condition" {
-        let (found, rest) = reason.strip_prefix("leaves ")?.split_once(" of the ")?;
-        let (needed, _) = rest.split_once(" needed: ")?;
-        return Some((
-            "NOT_ENOUGH_NODES",
-            vec![("condition", value), ("found", found), ("needed", needed)],
-        ));
-    }
-    let (_, cause) = OF_NODES.iter().find(|it| field == "node" && reason.starts_with(it.0))?;
-    Some((cause, vec![("node", value)]))
-}
-
 /// The condition in the stored error of a failed allocation.
 #[must_use]
 pub fn failed_condition(error: &str) -> Option<&str> {
@@ -125,43 +88,6 @@ pub const NO_CONSOLE: &str = "console not recorded: ";
 #[must_use]
 pub fn console_error(line: &str) -> Option<&str> {
     line.strip_prefix(NO_CONSOLE)
-}
-
-/// The file, position and size of a download that an older conductor or member has passed on.
-#[must_use]
-pub fn download(text: &str) -> Option<(&str, u64, u64)> {
-    let (name, position) = text.split_once(" up to byte ")?;
-    let (end, size) = position.split_once(" of ")?;
-    Some((name, end.parse().ok()?, size.parse().ok()?))
-}
-
-/// The file in an older host manager's objection to a restart.
-#[must_use]
-pub fn file_of_objection(message: &str) -> &str {
-    message.split(':').next().unwrap_or_default()
-}
-
-/// The step's reason in the refusal that an older member has previewed.
-#[must_use]
-pub fn failure_reason(refusal: &str) -> Option<&str> {
-    Some(refusal.split_once(" would fail with ")?.1.split_once(':')?.0)
-}
-
-/// Whether the `holder` of an id is a resource with a history, in a rejection below level 8.
-#[must_use]
-pub fn is_id_used(holder: &str) -> bool {
-    holder.ends_with("ids are not reused")
-}
-
-/// `Operation.category`, from the `kind` that an older member sends alone.
-#[must_use]
-pub fn category(kind: &str) -> &'static str {
-    match kind.split_once(' ') {
-        Some(("power", "off" | "soft off")) => "power_off",
-        Some(("power", _)) => "power_on",
-        Some(("set", _)) => "setting",
-        _ => "provision",
-    }
 }
 
 /// An image cache's refusal, without the field and the value with which it begins.

@@ -1,8 +1,7 @@
 //! Turns a file that a person saved into text: UTF-8 with or without a byte-order mark, or UTF-16 with one, with any line ends.
 //! Also formats messages for people.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 #[cfg(feature = "yaml")]
 pub mod first_boot;

@@ -6,7 +6,6 @@ use crate::{NotText, unicode, with_unix_lines, yaml};
 
 /// User data that cloud-init would ignore. The message continues "the user data".
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum UserDataError {
     /// The header has a space in it.
     #[error("begins with `# cloud-config`, which cloud-init ignores; remove the space")]

@@ -82,10 +82,12 @@ pub fn group_from_proto(
     let count = request.count.unwrap_or(1) as usize;
     GroupRequest::check_count(count)?;
     let spec = request.spec.clone().unwrap_or_default();
-    let mut group = GroupRequest::default();
-    group.allocations = std::iter::repeat_with(new_id).take(count).collect();
-    group.spec = unchecked_spec(&request.name, &spec, candidate_nodes)?;
-    group.is_numbered = request.count.is_some();
+    let mut group = GroupRequest {
+        allocations: std::iter::repeat_with(new_id).take(count).collect(),
+        spec: unchecked_spec(&request.name, &spec, candidate_nodes)?,
+        is_numbered: request.count.is_some(),
+        ..GroupRequest::default()
+    };
     group.placement.selector = filter::selector_from_proto(&request.selector)?;
     group.placement.same = key("same", &request.same)?;
     group.placement.spread = key("spread", &request.spread)?;

@@ -29,25 +29,25 @@ pub fn medium_to_proto(medium: Medium) -> v1::MediumErasure {
 /// A medium of an agent's report. An unknown outcome counts as a failure.
 #[must_use]
 pub fn medium_from_proto(message: v1::MediumErasure) -> Medium {
-    let mut medium = Medium::default();
-    medium.outcome = [Outcome::Erased, Outcome::Skipped, Outcome::Unknown]
-        .into_iter()
-        .find(|it| it.as_str() == message.outcome)
-        .unwrap_or_default();
-    medium.level = message.level.parse().ok();
-    medium.device = message.device;
-    medium.manufacturer = message.manufacturer;
-    medium.model = message.model;
-    medium.serial = message.serial;
-    medium.wwn = message.wwn;
-    medium.firmware_version = message.firmware_version;
-    medium.media_type = message.media_type;
-    medium.size_bytes = message.size_bytes;
-    medium.technique = message.technique;
-    medium.verification = message.verification;
-    medium.verified_bytes = message.verified_bytes;
-    medium.note = message.note;
-    medium
+    Medium {
+        outcome: [Outcome::Erased, Outcome::Skipped, Outcome::Unknown]
+            .into_iter()
+            .find(|it| it.as_str() == message.outcome)
+            .unwrap_or_default(),
+        level: message.level.parse().ok(),
+        device: message.device,
+        manufacturer: message.manufacturer,
+        model: message.model,
+        serial: message.serial,
+        wwn: message.wwn,
+        firmware_version: message.firmware_version,
+        media_type: message.media_type,
+        size_bytes: message.size_bytes,
+        technique: message.technique,
+        verification: message.verification,
+        verified_bytes: message.verified_bytes,
+        note: message.note,
+    }
 }
 
 /// A report as a message, without the ids of node and cluster.

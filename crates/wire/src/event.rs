@@ -85,8 +85,8 @@ pub fn masked_record(stored: &[u8]) -> Result<JsonMap, Failure> {
 /// [`Failure::Stored`] if the record is not a JSON object.
 pub fn summary(stored: &[u8]) -> Result<JsonMap, Failure> {
     let mut record = masked_record(stored)?;
-    // The same id names an operation and a deployment. Below feature level 6, it protects the
-    // deployment's URLs.
+    // The same id names an operation and a deployment. If version 0.1.0 started the
+    // deployment, the id protects its URLs.
     record.remove("command_id");
     let Some(event) = record.get_mut("event").filter(|it| it.is_object()) else {
         return Ok(record);
@@ -129,7 +129,7 @@ mod tests {
                 feature_level: FeatureLevel::default(),
             },
         );
-        State::initial().apply(&command).1.remove(0)
+        State::default().apply(&command).1.remove(0)
     }
 
     #[test]

@@ -60,9 +60,9 @@ pub enum Failure {
     /// A membership change timed out.
     #[error("{message}")]
     ChangeUnfinished { message: String },
-    /// The request needs a feature level that some member lacks.
+    /// An upgrade is unfinished.
     #[error("{message}")]
-    NotYetSupported { message: String },
+    Upgrading { message: String },
     #[error("no leader is known; the members are electing one, or too few of them are up")]
     NoLeader,
     #[error("{operation} was not done within {limit:?}; retry with the same command id")]
@@ -169,7 +169,7 @@ impl Failure {
             Self::MemberNotReady { .. } => ErrorCode::MemberNotReady,
             Self::QuorumAtRisk { .. } => ErrorCode::QuorumAtRisk,
             Self::ChangeUnfinished { .. } => ErrorCode::ChangeUnfinished,
-            Self::NotYetSupported { .. } => ErrorCode::NotYetSupported,
+            Self::Upgrading { .. } => ErrorCode::Upgrading,
             Self::NoLeader => ErrorCode::NoLeader,
             Self::TimedOut { .. } => ErrorCode::TimedOut,
             Self::NoConductorOnline { .. } => ErrorCode::NoConductorOnline,
@@ -249,7 +249,7 @@ impl Failure {
             }
             Self::EventsDropped { first, .. } => vec![("first_revision", first.to_string())],
             Self::ChangeUnfinished { .. }
-            | Self::NotYetSupported { .. }
+            | Self::Upgrading { .. }
             | Self::NoLeader
             | Self::Stopping
             | Self::Stored { .. } => Vec::new(),
@@ -482,7 +482,7 @@ mod tests {
             Failure::MemberNotReady { id: 4, lag: Some(7), message: "behind".into() },
             Failure::QuorumAtRisk { up: vec![1], down: vec![2, 3], message: "few".into() },
             Failure::ChangeUnfinished { message: "waiting".into() },
-            Failure::NotYetSupported { message: "upgrade".into() },
+            Failure::Upgrading { message: "upgrade".into() },
             Failure::NoLeader,
             Failure::TimedOut { operation: "commit", limit: Duration::from_secs(5) },
             Failure::NoConductorOnline { node: node() },

@@ -68,62 +68,12 @@ pub fn to_selector(mut filter: NodeFilter) -> Result<Selector, Invalid> {
     Ok(selector)
 }
 
-/// Adds a selector to a filter that has none. Requirements go into the filter's fields where they
-/// can, because members before 0.3.0 know only those.
-#[must_use]
-pub fn with_selector(mut filter: NodeFilter, mut selector: Selector) -> NodeFilter {
-    selector.requirements.retain(|it| set_field(&mut filter, it).is_none());
-    NodeFilter { selector: selector.to_string(), ..filter }
-}
-
-fn set_field(filter: &mut NodeFilter, requirement: &Requirement) -> Option<()> {
-    let Requirement { key: NodeKey::Field(field), values, is_negated: false, .. } = requirement
-    else {
-        return None;
-    };
-    match (*field, &values[..]) {
-        (Field::State, _) if filter.provision_states.is_empty() => {
-            filter.provision_states.clone_from(values);
-        }
-        (Field::Trait, [name]) => filter.traits.push(name.clone()),
-        // `allocated=any`.
-        (Field::Allocated, [first, second]) if first != second => {}
-        // Older members would ignore this field in silence.
-        (Field::Failed, _) => return None,
-        (field, [value]) => {
-            let flag = boolean_fields(filter).into_iter().find(|it| it.0 == field);
-            if let Some((_, flag @ None)) = flag {
-                *flag = Some(value.parse().ok()?);
-            } else {
-                let mut texts = text_fields(filter).into_iter();
-                texts.find(|it| it.0 == field && it.1.is_empty())?.1.clone_from(value);
-            }
-        }
-        _ => return None,
-    }
-    Some(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn filter(text: &str) -> NodeFilter {
-        with_selector(NodeFilter::default(), text.parse().unwrap())
-    }
-
-    #[test]
-    fn released_forms_need_no_selector() {
-        let expected = NodeFilter {
-            provision_states: vec!["available".into(), "active".into()],
-            traits: vec!["CUSTOM_GPU".into()],
-            maintenance: Some(false),
-            owner: "ops".into(),
-            ..NodeFilter::default()
-        };
-        let text = "state=available,state=active,trait=CUSTOM_GPU,maintenance=false,owner=ops";
-        assert_eq!(filter(text), expected);
-        assert_eq!(filter("allocated=any"), NodeFilter::default());
+        NodeFilter { selector: text.to_owned(), ..NodeFilter::default() }
     }
 
     #[test]

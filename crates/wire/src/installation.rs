@@ -1,19 +1,11 @@
 //! The messages of the `anaconda` deploy interface.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{
-    InstallSource, Installation, InstallationInput, InstallerReport,
-};
+use bessemer_domain::model::node::{Installation, InstallationInput, InstallerReport};
 use bessemer_proto::v1;
 
 use crate::deployment::image_input;
 use crate::{source_request, time};
-
-/// The installation source as an image message.
-#[must_use]
-pub fn source_to_proto(source: &InstallSource) -> v1::ImageSpec {
-    source_request::image_to_proto(source.into())
-}
 
 /// The installer's options as a message.
 #[must_use]

@@ -3,8 +3,7 @@
 //! Each module covers one family of messages. Input becomes a domain value, or an `Invalid` that
 //! names the request's field. Output has its secrets masked.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 pub mod allocation;
 pub mod boot_report;

@@ -38,8 +38,10 @@ same_fields! {
 /// The source and options that a message has.
 #[must_use]
 pub fn from_proto(spec: &v1::DeploymentSpec) -> SourceRequest {
-    let mut request = SourceRequest::default();
-    request.image = spec.image.clone().map(image_from_proto);
+    let mut request = SourceRequest {
+        image: spec.image.clone().map(image_from_proto),
+        ..SourceRequest::default()
+    };
     request.boot_iso.clone_from(&spec.boot_iso);
     request.kernel.clone_from(&spec.kernel);
     request.ramdisk.clone_from(&spec.ramdisk);

@@ -127,9 +127,7 @@ pub fn changes_from_proto(
             ("name", _) => changes.push(FieldChange::Name(name_from_proto(&update.name)?)),
             ("spec", _) => {
                 for field in SPEC_FIELDS {
-                    // A client of the first release drops the later fields, and must not reset them.
-                    let of_field = field_changes(path, field, spec, current)?.into_iter();
-                    changes.extend(of_field.filter(|change| !is_later_default(change)));
+                    changes.extend(field_changes(path, field, spec, current)?);
                 }
             }
             (_, Some(field)) => changes.extend(field_changes(path, field, spec, current)?),
@@ -195,17 +193,6 @@ pub fn check_destination(
             let reason = "would be sent to another BMC than before; give it again, or remove it, in the same update";
             Err(Invalid::new(&format!("spec.driver_info.{key}"), mask::MASK, reason))
         }
-    }
-}
-
-fn is_later_default(change: &FieldChange) -> bool {
-    match change {
-        FieldChange::Interfaces(chosen) => chosen.is_empty(),
-        FieldChange::InstanceName(name) => name.is_empty(),
-        FieldChange::DisablePowerOff(is_set)
-        | FieldChange::BootDevicePersistent(is_set)
-        | FieldChange::ConsoleEnabled(is_set) => !is_set,
-        _ => false,
     }
 }
 

@@ -2,9 +2,6 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bessemer_domain::model::node::DeployInterface;
-use bessemer_proto::v1::DeploymentSpec;
-use prost_types::value::Kind;
 
 /// The keys in a text, one for each line that is not empty or a comment.
 ///
@@ -41,23 +38,6 @@ pub fn parse(text: &str) -> Result<Vec<String>, String> {
 #[must_use]
 pub fn is_private(text: &str) -> bool {
     text.contains("PRIVATE KEY") || text.starts_with("PuTTY-User-Key-File")
-}
-
-/// Gives root the config drive's keys named `ssh-key-N`, as a member of version 0.1.0 expects from
-/// its client. Idempotent.
-pub fn share_with_bootc(spec: &mut DeploymentSpec) {
-    let has_own = spec.bootc.as_ref().is_some_and(|options| !options.authorized_keys.is_empty());
-    if spec.deploy_interface != DeployInterface::Bootc.as_str() || has_own {
-        return;
-    }
-    let meta_data = spec.config_drive.as_ref().and_then(|drive| drive.meta_data.as_ref());
-    let keys = meta_data.and_then(|it| it.fields.get("public_keys")?.kind.as_ref());
-    let Some(Kind::StructValue(keys)) = keys else { return };
-    for (_, key) in keys.fields.iter().filter(|(name, _)| name.starts_with("ssh-key-")) {
-        if let Some(Kind::StringValue(key)) = &key.kind {
-            spec.bootc.get_or_insert_default().authorized_keys.extend([key, "\n"]);
-        }
-    }
 }
 
 /// A key is a sequence of strings with their lengths, of which the first is its type (RFC 4253, 6.6).

@@ -13,8 +13,7 @@ use crate::{json, mask};
 const INTERFACE: &str = "deploy";
 
 /// The prefix of Ironic's burn-in steps. They end by themselves, after a day by default, so their
-/// timeout defaults to the maximum. It is set in the request, so that older members decide
-/// identically.
+/// timeout defaults to the maximum.
 const BURN_IN: &str = "burnin_";
 
 pub(crate) fn requested_to_proto(step: &RequestedStep) -> v1::RequestedStep {
@@ -149,7 +148,7 @@ fn name_from_proto(step: &v1::RequestedStep) -> Result<String, Invalid> {
     let reason = format!(
         "has no step `{}` that can be requested; available besides those of `{INTERFACE}`: {}",
         step.step,
-        [FirmwareStep::NAMES, FirmwareStep::LATER_NAMES].concat().join(", ")
+        FirmwareStep::NAMES.join(", ")
     );
     Err(Invalid::new("interface", &step.interface, reason))
 }

@@ -17,7 +17,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
             format!("cluster was restored from a backup of revision {}", number("from_revision"))
         }
         "cluster.feature_level_raised" => {
-            format!("every member supports feature level {}", number("to"))
+            format!("upgraded to feature level {}", number("to"))
         }
         "cluster.cleaning_configured" => {
             let priority = |key: &str| {
@@ -128,7 +128,8 @@ pub fn describe(kind: &str, data: &Value) -> String {
             Some(project) => format!("the lease of {project} ends with the deployment"),
             None => "no lease ends with the deployment".to_owned(),
         },
-        "node.hold_released" => "released after the restore".to_owned(),
+        "node.held" => "held, because an upgrade decided its last order again".to_owned(),
+        "node.hold_released" => "released from its hold".to_owned(),
         "rollout.node_skipped" => format!("node {} skipped: {}", text("node"), text("reason")),
         "rollout.scheduled" => "runbooks and limits recorded".to_owned(),
         "rollout.node_waiting" => format!("node {} waits for its release", text("node")),

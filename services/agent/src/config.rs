@@ -7,7 +7,6 @@ use clap::Parser;
 
 /// Settings of an agent that has a machine to itself, unlike the simulated ones that share a process.
 #[derive(Debug, Clone, Default, clap::Args)]
-#[non_exhaustive]
 #[command(about = None, long_about = None)]
 pub struct HostConfig {
     /// Listens for LLDP. An inspection waits for the switches until this long after the agent's

@@ -4,8 +4,7 @@
 //! It listens on a port only while it relays an image. Tasks outlive the sessions that asked for
 //! them.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod boot_loader;
 mod bootc;

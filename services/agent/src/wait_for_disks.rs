@@ -33,8 +33,7 @@ impl Awaited {
         if self.disks.is_empty() && self.root_device.is_empty() {
             return None;
         }
-        let mut present = Survey::default();
-        present.disks = machine.media();
+        let present = Survey { disks: machine.media(), ..Survey::default() };
         let missing = identity::missing(&self.disks, &present.plain_disks());
         let lacks_root = !self.root_device.is_empty()
             && !Selector::new("root_device", &self.root_device, &present)

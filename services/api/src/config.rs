@@ -1,6 +1,6 @@
 //! A member's configuration.
 
-mod options;
+mod settings;
 mod site;
 
 use std::collections::BTreeMap;
@@ -10,14 +10,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bessemer_access::{RateLimits, oidc};
+use bessemer_domain::model::ids::ClusterId;
 use bessemer_domain::model::node::DeployInterface;
 use bessemer_ledger::MemberId;
 use bessemer_runtime::{telemetry, tls};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use crate::{AuthStrategy, KeystoneConfig};
-pub(crate) use options::Timing;
-pub use options::{CleaningConfig, Options, RaftConfig};
+pub(crate) use settings::Timing;
+pub use settings::{CleaningConfig, RaftConfig};
 pub use site::{AgentConfig, DeployConfig};
 
 /// The configuration of an API member.
@@ -123,6 +125,34 @@ pub struct Config {
     /// Logs and traces.
     #[serde(default)]
     pub telemetry: telemetry::Config,
+    /// The id from `bessemer cluster status`. With it, the service never founds a site, and refuses
+    /// the data of any other.
+    pub cluster_id: Option<Uuid>,
+    /// The URL of an HTTP proxy for config drives that REST requests give as URLs.
+    pub proxy: Option<String>,
+    /// Hosts, domains (with subdomains), addresses and networks that bypass `proxy`.
+    #[serde(default)]
+    pub no_proxy: Vec<String>,
+    /// Raft's timing. Both keys are also site settings.
+    #[serde(default)]
+    pub raft: RaftConfig,
+    /// The site setting of this name: the time that a boot may take without progress.
+    pub boot_seconds: Option<u32>,
+    /// The site setting of this name: whether an instance's project becomes its node's lessee.
+    pub automatic_lessee: Option<bool>,
+    /// The site setting of this name: whether nodes without a setting of their own are cleaned.
+    pub automated_clean: Option<bool>,
+    /// The runbooks of automated cleaning. All keys are also site settings.
+    #[serde(default)]
+    pub cleaning: CleaningConfig,
+    /// The addresses in `members` are new, and replace those in the log. Remove the key once
+    /// `bessemer cluster status` shows them. On hosts that `init` set up, `init --move` and the
+    /// host manager do both.
+    #[serde(default)]
+    pub members_moved: bool,
+    /// The site settings that the file states, even with their default value.
+    #[serde(skip)]
+    pub stated: Vec<&'static str>,
 }
 
 /// A member's id and advertised address.
@@ -182,6 +212,16 @@ impl Config {
             metrics_listen: None,
             conductor_lease_milliseconds: default_lease(),
             telemetry: telemetry::Config::default(),
+            cluster_id: None,
+            proxy: None,
+            no_proxy: Vec::new(),
+            raft: RaftConfig::default(),
+            boot_seconds: None,
+            automatic_lessee: None,
+            automated_clean: None,
+            cleaning: CleaningConfig::default(),
+            members_moved: false,
+            stated: Vec::new(),
         }
     }
 
@@ -201,7 +241,12 @@ impl Config {
             .collect();
         let config =
             bessemer_ledger::Config::new(MemberId(self.member_id), &self.data_dir, members);
-        bessemer_ledger::Config { transport, ..config }
+        bessemer_ledger::Config {
+            transport,
+            cluster_id: self.cluster_id.map(ClusterId::new),
+            members_moved: self.members_moved,
+            ..config
+        }
     }
 }
 

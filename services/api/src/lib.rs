@@ -4,8 +4,7 @@
 //! command and reads the response from the state. Heartbeats and progress are kept in memory only.
 //! `upstream` relays to image caches and conductors; a member never connects to a machine.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod background;
 mod config;
@@ -18,7 +17,7 @@ mod service;
 mod upstream;
 
 pub use bessemer_ledger::{MemberId, backup};
-pub use config::{AgentConfig, CleaningConfig, Config, DeployConfig, Member, Options, RaftConfig};
+pub use config::{AgentConfig, CleaningConfig, Config, DeployConfig, Member, RaftConfig};
 pub use dashboard::dashboard_routes;
 pub use rest::{AuthStrategy, KeystoneConfig, rest_routes};
-pub use service::{Handle, ServeError, StartError, check, check_with, start, start_on, start_with};
+pub use service::{Handle, ServeError, StartError, check, start, start_on};

@@ -41,10 +41,10 @@ async fn main() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let settings = Settings::read(Some(&arguments.config))?;
-    let (config, options) = bessemer_api::Options::read(&settings)?;
+    let config = bessemer_api::Config::read(&settings)?;
     if arguments.check_config {
-        bessemer_api::check_with(&config, &options)?;
-        print!("{}{}", settings.effective(&options)?, settings.effective(&config)?);
+        bessemer_api::check(&config)?;
+        print!("{}", settings.effective(&config)?);
         return Ok(ExitCode::SUCCESS);
     }
     let _telemetry = bessemer_runtime::telemetry::init_instance(
@@ -53,7 +53,7 @@ async fn main() -> anyhow::Result<ExitCode> {
         &config.telemetry,
     )?;
     let shutdown = bessemer_runtime::on_signal().context("cannot handle signals")?;
-    let service = bessemer_api::start_with(config, options, shutdown).await?;
+    let service = bessemer_api::start(config, shutdown).await?;
     let refused = service.refused();
     match service.stopped().await {
         Err(error) if refused.is_cancelled() => {

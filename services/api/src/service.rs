@@ -3,16 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bessemer_access::oidc::{InvalidOidc, Provider};
 use bessemer_access::{Guard, GuardLayer, InvalidTokenFile, Tokens};
-use bessemer_domain::State;
-use bessemer_domain::model::ids::ClusterId;
 use bessemer_domain::process::lease::Leases;
 use bessemer_ledger::{Ledger, OpenError, RaftServiceServer};
-use bessemer_proto::v1::ConductorCondition;
 use bessemer_runtime::monitor;
 use bessemer_runtime::proxy::{Proxy, ProxyChoice};
 use bessemer_runtime::server::{self, Protocol};
@@ -34,12 +31,11 @@ use crate::grpc::wrong_port;
 use crate::operations::api::Api;
 use crate::operations::command_metrics::CommandMetrics;
 use crate::operations::commit::Commits;
-use crate::operations::conductor::level_of_conductors;
 use crate::operations::heard::HeartbeatCache;
 use crate::operations::share;
 use crate::operations::site::LedgerRules;
 use crate::upstream::image_caches::Pool;
-use crate::{Config, Options, dashboard, grpc, rest};
+use crate::{Config, dashboard, grpc, rest};
 
 /// Calls in progress on one connection. A conductor multiplexes all its nodes over one.
 const STREAMS_PER_CONNECTION_MAX: u32 = 4096;
@@ -151,7 +147,7 @@ struct Parts {
 }
 
 impl Parts {
-    fn new(config: &Config, options: &Options, address: SocketAddr) -> Result<Self, StartError> {
+    fn new(config: &Config, address: SocketAddr) -> Result<Self, StartError> {
         if !config.members.iter().any(|member| member.id == config.member_id) {
             let reason = format!("{} is not among `members`", config.member_id);
             return Err(StartError::Config { field: "member_id", reason });
@@ -178,7 +174,7 @@ impl Parts {
             ("rest_listen", config.rest_listen),
             ("metrics_listen", config.metrics_listen),
         ])?;
-        let proxy = Proxy::new(options.proxy.as_deref(), &options.no_proxy)
+        let proxy = Proxy::new(config.proxy.as_deref(), &config.no_proxy)
             .map(|own| ProxyChoice::new(own, SiteFiles::beside(config.tls.ca_file.as_deref())))
             .map_err(|error| StartError::Config { field: "proxy", reason: error.to_string() })?;
         let rest = config.rest_listen.map(|address| {
@@ -202,23 +198,12 @@ impl Parts {
 /// # Errors
 /// As [`start`].
 pub fn check(config: &Config) -> Result<(), StartError> {
-    Parts::new(config, &Options::default(), config.listen).map(drop)
+    file_settings(config)?;
+    Parts::new(config, config.listen).map(drop)
 }
 
-/// As [`check`], with the newer keys.
-///
-/// # Errors
-/// As [`start`].
-pub fn check_with(config: &Config, options: &Options) -> Result<(), StartError> {
-    file_settings(config, options)?;
-    Parts::new(config, options, config.listen).map(drop)
-}
-
-fn file_settings(
-    config: &Config,
-    options: &Options,
-) -> Result<BTreeMap<String, String>, StartError> {
-    options.file_settings(config).map_err(|invalid| StartError::Config {
+fn file_settings(config: &Config) -> Result<BTreeMap<String, String>, StartError> {
+    config.file_settings().map_err(|invalid| StartError::Config {
         field: ["boot_seconds", "cleaning"]
             .into_iter()
             .find(|it| invalid.field.starts_with(it))
@@ -233,23 +218,11 @@ fn file_settings(
 /// [`StartError`] if an address is in use, the ledger cannot be opened, or the configuration is
 /// invalid.
 pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Handle, StartError> {
-    start_with(config, Options::default(), shutdown).await
-}
-
-/// As [`start`], with the newer keys.
-///
-/// # Errors
-/// As [`start`].
-pub async fn start_with(
-    config: Config,
-    options: Options,
-    shutdown: CancellationToken,
-) -> Result<Handle, StartError> {
     let address = config.listen;
     let listener = TcpListener::bind(address)
         .await
         .map_err(|source| StartError::Listen { address, source })?;
-    assemble(listener, config, options, shutdown).await
+    start_on(listener, config, shutdown).await
 }
 
 /// Like [`start`], on a bound listener, for members with ephemeral ports.
@@ -261,21 +234,11 @@ pub async fn start_on(
     config: Config,
     shutdown: CancellationToken,
 ) -> Result<Handle, StartError> {
-    assemble(listener, config, Options::default(), shutdown).await
-}
-
-async fn assemble(
-    listener: TcpListener,
-    config: Config,
-    options: Options,
-    shutdown: CancellationToken,
-) -> Result<Handle, StartError> {
-    let file_settings = file_settings(&config, &options)?;
+    let file_settings = file_settings(&config)?;
     let address = listener
         .local_addr()
         .map_err(|source| StartError::Listen { address: config.listen, source })?;
-    let Parts { transport, guard, keys, image_caches, rest } =
-        Parts::new(&config, &options, address)?;
+    let Parts { transport, guard, keys, image_caches, rest } = Parts::new(&config, address)?;
     let dashboard = match config.dashboard_listen {
         Some(address) => Some(bind(address).await?),
         None => None,
@@ -288,10 +251,11 @@ async fn assemble(
     let dashboard_address = dashboard.as_ref().map(|(_, address)| *address);
     let rest_address = rest.as_ref().map(|((_, address), _)| *address);
     let metrics_address = metrics.as_ref().map(|(_, address)| *address);
-    let conditions = Arc::new(Mutex::new(HeartbeatCache::default()));
-    let (ledger, raft) =
-        open_ledger(&config, &options, file_settings.clone(), &transport, Arc::clone(&conditions))
-            .await?;
+    let of_file = file_settings.clone();
+    let (ledger, raft) = Ledger::open(config.ledger(transport.clone()), move |state, config| {
+        Timing::of(state.site(), &of_file).apply(config)
+    })
+    .await?;
     let (subscriptions, requests) = mpsc::channel(1);
     let stopping = shutdown.child_token();
     // On the ledger's thread, where the conductors' streams are served.
@@ -311,16 +275,14 @@ async fn assemble(
         keys,
         commits: Arc::new(Commits::new(ledger.clone(), commands.clone())),
         ledger,
-        options,
         file_settings,
         cache_pool: image_caches,
         leases: Mutex::new(Leases::default()),
         has_caught_up: false.into(),
         has_awaited_notice: false.into(),
         progress: Mutex::new(HeartbeatCache::default()),
-        conditions,
+        conditions: Mutex::new(HeartbeatCache::default()),
         subscriptions,
-        encoded_state: Arc::default(),
         transport: transport.clone(),
         stopping,
     });
@@ -328,10 +290,16 @@ async fn assemble(
     api.guard.set_source(LedgerRules::new(&api));
     let mut http = JoinSet::new();
     if let Some((listener, _)) = dashboard {
-        http.spawn(dashboard::serve(Arc::clone(&api), transport.http(listener)));
+        http.spawn(once_converted(
+            &api,
+            dashboard::serve(Arc::clone(&api), transport.http(listener)),
+        ));
     }
     if let Some(((listener, _), settings)) = rest {
-        http.spawn(rest::serve(Arc::clone(&api), settings, transport.http(listener)));
+        http.spawn(once_converted(
+            &api,
+            rest::serve(Arc::clone(&api), settings, transport.http(listener)),
+        ));
     }
     if let Some((listener, _)) = metrics {
         let mut monitor = metrics::monitor(&api, &commands).with_disk(api.config.data_dir.clone());
@@ -343,24 +311,13 @@ async fn assemble(
     Ok(Handle { address, dashboard_address, rest_address, metrics_address, task, refused })
 }
 
-/// Opens a ledger that keeps its feature level while an older conductor is online.
-async fn open_ledger(
-    config: &Config,
-    options: &Options,
-    file_settings: BTreeMap<String, String>,
-    transport: &Transport,
-    conditions: Arc<Mutex<HeartbeatCache<String, ConductorCondition>>>,
-) -> Result<(Ledger, RaftServiceServer), OpenError> {
-    let limit = move |state: &State| {
-        level_of_conductors(state, &conditions.lock().unwrap_or_else(PoisonError::into_inner))
-    };
-    let mut ledger = bessemer_ledger::Options::default();
-    ledger.level_limit = Box::new(limit);
-    ledger.members_moved = options.members_moved;
-    ledger.cluster_id = options.cluster_id.map(ClusterId::new);
-    ledger.adjust =
-        Box::new(move |state, config| Timing::of(state.site(), &file_settings).apply(config));
-    Ledger::open_with(config.ledger(transport.clone()), ledger).await
+/// Leaves connections in the listener's queue while the data is an earlier release's.
+fn once_converted<F: Future>(api: &Api, serving: F) -> impl Future<Output = F::Output> + use<F> {
+    let ledger = api.ledger.clone();
+    async move {
+        ledger.converted().await;
+        serving.await
+    }
 }
 
 /// Enforces access control with TLS. Without TLS, callers cannot authenticate.
@@ -444,7 +401,7 @@ async fn run(
         tracing::warn!("shutdown cancelled calls in progress");
         server.abort();
     }
-    ledger.shutdown().await;
+    ledger.close().await;
     ended
 }
 

@@ -1,9 +1,15 @@
 //! The conductor's configuration.
 
-use std::net::SocketAddr;
+mod logs;
+mod networks;
+
+pub use self::logs::LogsConfig;
+pub use self::networks::{NeutronConfig, SwitchServiceConfig};
+use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
+use uuid::Uuid;
 
 use bessemer_domain::model::inspection::Hook;
 use bessemer_domain::process::admission::ConcurrencyLimits;
@@ -82,6 +88,26 @@ pub struct Config {
     /// Logs and traces.
     #[serde(default)]
     pub telemetry: bessemer_runtime::telemetry::Config,
+    /// The id from `bessemer cluster status`. Processes of any other site are refused. If unset,
+    /// the conductor keeps to the first site that it meets.
+    pub cluster_id: Option<Uuid>,
+    /// This host's address on the BMCs' network, if they cannot reach `http.listen`. The files of
+    /// `[http]` and `[http.https]` are also served there, and BMCs get URLs with this address.
+    pub bmc_address: Option<IpAddr>,
+    /// The URL of an HTTP proxy for the health URLs of rollouts and for kickstart templates.
+    pub proxy: Option<String>,
+    /// Hosts, domains (with subdomains), addresses and networks that bypass `proxy`.
+    #[serde(default)]
+    pub no_proxy: Vec<String>,
+    /// The login at the switch service. Its URL is the site setting `ironic_networking.url`.
+    #[serde(default)]
+    pub ironic_networking: SwitchServiceConfig,
+    /// The login at Neutron. Its URL is the site setting `neutron.url`.
+    #[serde(default)]
+    pub neutron: NeutronConfig,
+    /// The logs of operations.
+    #[serde(default)]
+    pub logs: LogsConfig,
 }
 
 /// Where events are published.

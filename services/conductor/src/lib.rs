@@ -5,8 +5,7 @@
 //! [`bessemer_domain::queries::effects`] of the nodes that the ring assigns to it, and reports with
 //! commands. A conductor that takes over computes the same effects from the same state.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod agent;
 mod bmc;
@@ -33,6 +32,6 @@ pub use config::{
     PowerSyncConfig, RedfishConfig, SensorsConfig, SignedUrlsConfig,
 };
 pub use http::kickstart::{is_renderer, render_kickstart};
-pub use logs::LogsConfig;
-pub use network::{NeutronConfig, Options, SwitchServiceConfig};
-pub use start::{Handle, StartError, check, check_with, start, start_with, start_with_options};
+
+pub use config::{LogsConfig, NeutronConfig, SwitchServiceConfig};
+pub use start::{Handle, StartError, check, start};

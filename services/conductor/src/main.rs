@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use bessemer_conductor::{Options, is_renderer, render_kickstart};
+use bessemer_conductor::{Config, is_renderer, render_kickstart};
 use bessemer_hardware::fake::AgentRunner;
 use bessemer_runtime::config::Settings;
 use clap::Parser;
@@ -30,10 +30,10 @@ async fn serve() -> anyhow::Result<ExitCode> {
     bessemer_runtime::install_tls_provider();
     let arguments = Arguments::parse();
     let settings = Settings::read(Some(&arguments.config))?;
-    let (config, options) = Options::read(&settings)?;
+    let config: Config = settings.config()?;
     if arguments.check_config {
-        bessemer_conductor::check_with(&config, &options).await?;
-        print!("{}{}", settings.effective(&options)?, settings.effective(&config)?);
+        bessemer_conductor::check(&config).await?;
+        print!("{}", settings.effective(&config)?);
         return Ok(ExitCode::SUCCESS);
     }
     let _telemetry = bessemer_runtime::telemetry::init_instance(
@@ -44,14 +44,9 @@ async fn serve() -> anyhow::Result<ExitCode> {
     let stop = bessemer_runtime::on_signal()?;
     let program = config.fake.as_ref().map(|fake| fake.agent_program.clone()).unwrap_or_default();
     let id = config.id.clone();
-    let handle = bessemer_conductor::start_with_options(
-        config,
-        &options,
-        AgentRunner::Program(program),
-        stop,
-    )
-    .await
-    .context("conductor not started")?;
+    let handle = bessemer_conductor::start(config, AgentRunner::Program(program), stop)
+        .await
+        .context("conductor not started")?;
     tracing::info!(conductor.id = id, address = %handle.address, "conductor started");
     handle.stopped().await;
     Ok(ExitCode::SUCCESS)

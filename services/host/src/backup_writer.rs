@@ -11,7 +11,6 @@ const COMPRESSION_LEVEL: i32 = 7;
 const HEADER_BLOCK_BYTES: usize = 8192;
 
 /// A backup file that is being written.
-#[non_exhaustive]
 pub struct BackupWriter<'a> {
     file: &'a File,
     compresses: bool,

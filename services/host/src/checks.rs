@@ -13,7 +13,6 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A configuration or a backup that has failed its check.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CheckError {
     #[error("the check has no result after {CONFIG_TIMEOUT:?}")]
     TimedOut,
@@ -44,7 +43,6 @@ pub trait Checks: Send + Sync {
 
 /// Asks the services' programs.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Programs {
     directory: PathBuf,
     /// Root can read files that the services cannot.

@@ -16,7 +16,6 @@ pub const SELF_REPAIR: &str = "the manager restarts it until it works";
 
 /// Each message is complete without its source, because `doctor` shows it as one line.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     #[error("cannot {action} {}: {error}", path.display())]
     File { action: &'static str, path: PathBuf, error: io::Error },

@@ -74,6 +74,9 @@ pub struct Config {
     pub decoder_program: PathBuf,
     /// Logs and traces.
     pub telemetry: bessemer_runtime::telemetry::Config,
+    /// The id from `bessemer cluster status`. Processes of any other site are refused. If unset, the
+    /// cache serves any.
+    pub cluster_id: Option<uuid::Uuid>,
 }
 
 /// The level of packs unless configured. Compression is the largest part of a preparation. On
@@ -90,6 +93,7 @@ const DEFAULT_PREFETCH_COMPRESSION_LEVEL: i32 = 6;
 impl Default for Config {
     fn default() -> Self {
         Self {
+            cluster_id: None,
             data_dir: PathBuf::from("/var/lib/bessemer/image-cache"),
             grpc_listen: SocketAddr::from(([127, 0, 0, 1], 6390)),
             http_listen: SocketAddr::from(([127, 0, 0, 1], 6391)),

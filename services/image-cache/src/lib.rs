@@ -9,8 +9,7 @@
 //! [`start`] runs a cache within a process; `main` is a thin shell around it. A program that does
 //! so must check [`is_decoder`] before anything else.
 //!
-//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
-//! release; programs should use `bessemer-client` and `bessemer-proto`.
+//! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod access;
 mod boot;
@@ -48,4 +47,4 @@ pub use error::PrepareError;
 pub use fetch::{CredentialsConfig, HttpConfig, S3Config};
 pub use glance::{GlanceConfig, SwiftConfig};
 pub use retention::NoRoom;
-pub use service::{Handle, StartError, check, start, start_with};
+pub use service::{Handle, StartError, check, start};

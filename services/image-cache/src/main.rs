@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use bessemer_image_cache::{Config, check, decode, is_decoder, start_with};
-use bessemer_runtime::config::{Binding, Settings};
+use bessemer_image_cache::{Config, check, decode, is_decoder, start};
+use bessemer_runtime::config::Settings;
 use clap::Parser;
 
 /// Prepares images once and serves them to agents.
@@ -30,14 +30,14 @@ async fn serve() -> anyhow::Result<ExitCode> {
     bessemer_runtime::install_tls_provider();
     let arguments = Arguments::parse();
     let settings = Settings::read(arguments.config.as_deref())?;
-    let (config, binding): (Config, Binding) = settings.split(Binding::KEYS)?;
+    let config: Config = settings.config()?;
     if arguments.check_config {
         check(&config)?;
-        print!("{}{}", settings.effective(&binding)?, settings.effective(&config)?);
+        print!("{}", settings.effective(&config)?);
         return Ok(ExitCode::SUCCESS);
     }
     let _telemetry = bessemer_runtime::telemetry::init("bessemer-image-cache", &config.telemetry)?;
     let stop = bessemer_runtime::on_signal().context("cannot handle signals")?;
-    start_with(config, &binding, stop).await?.finished().await?;
+    start(config, stop).await?.finished().await?;
     Ok(ExitCode::SUCCESS)
 }

@@ -12,7 +12,6 @@ use bessemer_proto::v1::image_relay_service_server::ImageRelayServiceServer;
 use bessemer_proto::v1::image_replica_service_server::ImageReplicaServiceServer;
 use bessemer_proto::v1::image_service_server::ImageServiceServer;
 use bessemer_proto::v1::image_source_service_server::ImageSourceServiceServer;
-use bessemer_runtime::config::Binding;
 use bessemer_runtime::monitor;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{InvalidTls, Listener, Transport};
@@ -142,19 +141,12 @@ pub fn check(config: &Config) -> Result<(), StartError> {
 ///
 /// The process must have a TLS provider ([`bessemer_runtime::install_tls_provider`]).
 pub async fn start(config: Config, stop: CancellationToken) -> Result<Handle, StartError> {
-    start_with(config, &Binding::default(), stop).await
-}
-
-/// As [`start`], for the cluster that `binding` names.
-pub async fn start_with(
-    config: Config,
-    binding: &Binding,
-    stop: CancellationToken,
-) -> Result<Handle, StartError> {
     let Parts { transport, origins, replicas, permit_keys } = Parts::new(&config)?;
     let guard = if transport.is_secure() { Guard::holding(None, None) } else { Guard::open() };
-    let mut rules = SiteRules::default();
-    rules.cluster_id = binding.cluster_id.map(|id| id.to_string());
+    let rules = SiteRules {
+        cluster_id: config.cluster_id.map(|id| id.to_string()),
+        ..SiteRules::default()
+    };
     guard.follow(rules);
     let grpc = listen(config.grpc_listen).await?;
     let http = listen(config.http_listen).await?;

@@ -44,7 +44,7 @@ pub(crate) struct Piece {
     pub(crate) offset_bytes: u64,
     pub(crate) data: Vec<u8>,
     pub(crate) zero_bytes: u64,
-    /// The size of the whole file, which older clients do not state.
+    /// The size of the whole file, if the client states it.
     pub(crate) size_bytes: Option<u64>,
 }
 

@@ -264,7 +264,7 @@ fn import_and_qualify_imports_run_one_way() {
 }
 
 /// The layers of the core. Each may import only those before it.
-const CORE_LAYERS: [&str; 4] = ["model", "machine", "queries", "process"];
+const CORE_LAYERS: [&str; 5] = ["model", "machine", "queries", "process", "migrate"];
 
 /// The name and text of each source file below a directory of the repository.
 fn sources(directory: &str) -> Vec<(String, String)> {
@@ -282,7 +282,7 @@ fn core_imports_run_one_way() {
     assert!(edges.contains(&("queries".to_owned(), "machine".to_owned())));
     let rank = |name: &str| CORE_LAYERS.iter().position(|layer| *layer == name);
     for (from, to) in edges.iter().filter(|(from, _)| rank(from).is_some()) {
-        // Names at the crate's root and in `released` have no rank.
+        // Names at the crate's root have no rank.
         assert!(rank(to).is_some() && rank(to) < rank(from), "{from} must not import {to}");
     }
 }
@@ -290,7 +290,7 @@ fn core_imports_run_one_way() {
 /// A method is called without an import, so one in a later layer would hide a dependency.
 #[test]
 fn core_types_have_methods_only_in_their_own_layer() {
-    let definition = Regex::new(r"(?m)^(?:pub\S* )?(?:struct|enum) (\w+)").unwrap();
+    let definition = Regex::new(r"(?m)^(?:pub(?:\(.*?\))? )?(?:struct|enum) (\w+)").unwrap();
     let methods = Regex::new(r"(?m)^impl(?:<[^>]*>)? (?:\w+::)*(\w+)(?:<[^>]*>)? \{").unwrap();
     for layer in &CORE_LAYERS[1..] {
         let files = sources(&format!("crates/domain/src/{layer}"));
@@ -304,22 +304,27 @@ fn core_types_have_methods_only_in_their_own_layer() {
     }
 }
 
-/// `Parts::storage` alone chooses between these rules and those of `machine::legacy`.
+/// These files define the level, store it, or copy it from a command to an event.
+const CARRIERS_OF_THE_LEVEL: [&str; 8] = [
+    "lib.rs",
+    "model/mod.rs",
+    "model/feature.rs",
+    "machine/command/body.rs",
+    "machine/decide/cluster.rs",
+    "machine/decide/dispatch.rs",
+    "machine/event/mod.rs",
+    "machine/state/stored.rs",
+];
+
 #[test]
-fn rules_for_disks_systems_and_tenures_know_no_feature_level() {
-    let folds =
-        Regex::new(r"/(boot_settings|deployment|disks|history|storage|system|tenures)\.rs$")
-            .unwrap();
-    let mut files = sources("crates/domain/src/machine/record");
-    files.retain(|(name, _)| folds.is_match(name));
-    assert_eq!(files.len(), 7);
-    files.extend(sources("crates/domain/src/model/survey"));
-    files.extend(sources("crates/domain/src/machine/decide/tenure"));
-    let level = Regex::new(r"FeatureLevel|feature_level|change\.level|legacy").unwrap();
-    for (name, text) in files {
-        for line in text.lines().filter(|it| !it.trim().starts_with("//")) {
-            assert!(!level.is_match(line), "{name} depends on the feature level: {line}");
-        }
+fn no_rule_of_the_core_reads_the_feature_level() {
+    let level = Regex::new(r"\b(FeatureLevel|feature_level)\b").unwrap();
+    for (name, text) in sources("crates/domain/src") {
+        let name = name.trim_start_matches("crates/domain/src/");
+        let product = text.split("\nmod tests {").next().unwrap();
+        let may = name.starts_with("migrate/") || CARRIERS_OF_THE_LEVEL.contains(&name);
+        let mut code = product.lines().filter(|it| !it.trim().starts_with("//"));
+        assert!(may || !code.any(|it| level.is_match(it)), "{name} reads the feature level");
     }
 }
 
@@ -331,21 +336,6 @@ fn only_the_step_kinds_match_on_the_stored_power_off() {
         .flat_map(sources)
     {
         assert!(!text.contains(" Step::PowerOff") && !text.contains("(Step::PowerOff"), "{name}");
-    }
-}
-
-#[test]
-fn workspace_names_no_released_path_of_the_core() {
-    let released = sources("crates/domain/src/released");
-    let module = Regex::new(r"(?m)^pub mod (\w+)").unwrap();
-    let modules = released.iter().flat_map(|(_, text)| module.captures_iter(text));
-    let modules: Vec<_> = modules.map(|found| found[1].to_owned()).collect();
-    assert!(modules.contains(&"facts".to_owned()));
-    let path = format!(r"bessemer_domain::(\{{(\w+,\s*)*)?({})\b", modules.join("|"));
-    let path = Regex::new(&path).unwrap();
-    for (name, text) in ["cli", "crates", "services", "tests"].into_iter().flat_map(sources) {
-        let is_exempt = name.starts_with("tests/compat/") || name.ends_with("/released.rs");
-        assert!(is_exempt || !path.is_match(&text), "{name} must name the item by its layer");
     }
 }
 

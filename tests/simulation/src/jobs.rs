@@ -48,8 +48,10 @@ impl World {
             (2, RACK, RACK, "", 1),
             (2, RACK, "", RACK, 2),
         ][self.exec.below(4)];
-        let mut request = GroupRequest::default();
-        request.allocations = (0..count).map(|_| self.exec.uuid().into()).collect();
+        let mut request = GroupRequest {
+            allocations: (0..count).map(|_| self.exec.uuid().into()).collect(),
+            ..GroupRequest::default()
+        };
         request.placement.selector = selector.parse().expect("it is a valid selector");
         request.placement.same = same.parse().ok();
         request.placement.spread = spread.parse().ok();

@@ -13,7 +13,7 @@
 
 mod agent;
 mod clock;
-pub mod compare;
+
 mod conductor;
 mod disk;
 pub mod disks;

@@ -2,20 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::fs::File;
-use std::io::Write;
+
 use std::num::NonZero;
-use std::path::{Path, PathBuf};
+
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use bessemer_domain::FeatureLevel;
-use bessemer_simulation::compare::{self, Release};
 use bessemer_simulation::disks::{self, WORLDS};
 use bessemer_simulation::search::{Coverage, Sequence};
 use bessemer_simulation::tenures::{Kind, Rules, Search};
+use bessemer_simulation::transcript;
 use bessemer_simulation::{run, run_comparing_copies};
 use clap::{Parser, Subcommand, ValueEnum};
 
@@ -70,20 +68,12 @@ enum Mode {
         /// Change only the lessee.
         #[arg(long)]
         fixed_owner: bool,
-        /// Search the upgrade from each state of feature level 7.
-        #[arg(long)]
-        upgrade: bool,
+
         /// Search only the worlds of these kinds of values.
         worlds: Vec<Kind>,
     },
-    /// Give the sequences of the search to this core and to a release's, and compare the bytes.
-    Compare {
-        /// The program that `scripts/compare-core` builds.
-        program: PathBuf,
-        /// Write each sequence, with the digests of the release's results, to a new file here.
-        #[arg(long, value_name = "DIRECTORY")]
-        record: Option<PathBuf>,
-    },
+    /// Print the histories of the search, with and without projects, for a release to freeze.
+    Record,
 }
 
 fn main() -> ExitCode {
@@ -120,8 +110,8 @@ fn main() -> ExitCode {
             passed
         }
         Some(Mode::Disks { changes, worlds }) => return search_disks(*changes, worlds),
-        Some(Mode::Tenures { values, changes, fixed_owner, upgrade, worlds }) => {
-            let rules = if *upgrade { Rules::Upgrade } else { Rules::Current };
+        Some(Mode::Tenures { values, changes, fixed_owner, worlds }) => {
+            let rules = Rules::Current;
             let search = |world| Search {
                 world,
                 rules,
@@ -131,12 +121,7 @@ fn main() -> ExitCode {
             };
             return search_tenures(worlds, search);
         }
-        Some(Mode::Compare { program, record }) => for_each_seed(first, count, |seed| {
-            let compared = compare_seed(program, record.as_deref(), seed);
-            let inputs = compared.map_err(|error| format!("seed {seed}: {error}"))?;
-            commands.fetch_add(inputs as u64, Ordering::Relaxed);
-            Ok::<_, String>(())
-        }),
+        Some(Mode::Record) => return record(first, count),
     };
     if !passed {
         return ExitCode::FAILURE;
@@ -183,7 +168,7 @@ fn search_disks(changes: u8, names: &[String]) -> ExitCode {
 const fn sequence(seed: u64, tenants: bool, copies: bool) -> Sequence {
     match (tenants, copies) {
         (_, true) => Sequence::of_copies(seed),
-        (true, false) => Sequence::of_tenants(seed, FeatureLevel::SUPPORTED),
+        (true, false) => Sequence::of_tenants(seed),
         (false, false) => Sequence::new(seed),
     }
 }
@@ -229,14 +214,16 @@ fn for_each_seed<E: Display>(
     !has_failed.into_inner()
 }
 
-/// Returns the number of inputs.
-fn compare_seed(program: &Path, record: Option<&Path>, seed: u64) -> Result<usize, compare::Error> {
-    let inputs = compare::inputs(seed);
-    let digests = Release::start(program)?.compare(&inputs)?;
-    if let Some(directory) = record {
-        let lines = digests.iter().zip(&inputs).map(|(digest, it)| format!("{digest} {it}\n"));
-        let mut file = File::create_new(directory.join(format!("{seed}.txt")))?;
-        file.write_all(lines.collect::<String>().as_bytes())?;
+fn record(first: u64, count: u64) -> ExitCode {
+    for seed in first..first + count {
+        let sequence = if seed.is_multiple_of(2) {
+            Sequence { actions: 800, ..Sequence::new(seed) }
+        } else {
+            Sequence::of_tenants(seed)
+        };
+        let lines = transcript::record(&seed.to_string(), &sequence.inputs())
+            .expect("the core reads its own commands");
+        println!("{}", lines.join("\n"));
     }
-    Ok(inputs.len())
+    ExitCode::SUCCESS
 }

@@ -46,12 +46,12 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn new(exec: &Executor) -> Self {
-        let empty = serde_json::to_vec(&State::initial()).expect("a state is plain data");
+        let empty = serde_json::to_vec(&State::default()).expect("a state is plain data");
         Self {
             process: RefCell::new(exec.process()),
             clock: WallClock::default(),
             applied: Watch::default(),
-            state: RefCell::new(State::initial()),
+            state: RefCell::new(State::default()),
             history: RefCell::default(),
             outcomes: RefCell::default(),
             leases: RefCell::default(),
@@ -77,7 +77,7 @@ impl World {
     pub(crate) fn empty_member(&self, index: usize) {
         self.note(&format!("member {index} is replaced"));
         let member = &self.members[index];
-        let empty = serde_json::to_vec(&State::initial()).expect("a state is plain data");
+        let empty = serde_json::to_vec(&State::default()).expect("a state is plain data");
         *member.snapshot.borrow_mut() = (0, empty);
         member.log_ends_at.set(None);
     }
@@ -233,7 +233,7 @@ impl World {
     /// Gives the cluster its identity, as the bootstrapping member does.
     pub(crate) async fn bootstrap(self: Rc<Self>) {
         let cluster_id = ClusterId::new(self.exec.uuid());
-        let feature_level = FeatureLevel::SUPPORTED;
+        let feature_level = FeatureLevel::CURRENT;
         while Rc::clone(&self)
             .propose_own(0, CommandBody::InitialiseCluster { cluster_id, feature_level })
             .await

@@ -12,7 +12,7 @@ use bessemer_domain::model::rollout::{
     RolloutVerb, Stage, Standing,
 };
 use bessemer_domain::model::selector::NodeKey;
-use bessemer_domain::{CommandBody, FeatureLevel, State};
+use bessemer_domain::{CommandBody, State};
 use serde_json::json;
 
 use crate::sabotage::Sabotage;
@@ -54,14 +54,16 @@ impl World {
         };
         let rollout = RolloutId::new(self.exec.uuid());
         let nodes = self.machines.iter().map(|machine| machine.node).collect();
-        let mut terms = Terms::default();
-        terms.rollout = self.exec.chance(60).then(|| Box::new(self.any_options()));
+        let terms = Terms {
+            rollout: self.exec.chance(60).then(|| Box::new(self.any_options())),
+            ..Terms::default()
+        };
         if terms.rollout.as_ref().is_some_and(|it| !it.runbooks.is_empty()) {
             spec = RolloutSpec::for_runbooks(None, spec.limits, spec.health_check);
         }
         let spec = Box::new(spec);
         let body = CommandBody::CreateRollout { rollout, spec, nodes, image_bytes: None }
-            .with_terms(terms, FeatureLevel::SUPPORTED);
+            .with_terms(terms);
         // Rejected if no machine is eligible.
         self.submit(body).await.ok().map(|_| rollout)
     }

@@ -2,7 +2,6 @@
 
 /// A deliberate defect in the model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Sabotage {
     /// An agent reruns a finished task when the request is repeated.
     AgentForgetsAnswers,
@@ -22,8 +21,8 @@ pub enum Sabotage {
     MemberLosesEvent,
     /// A member whose log has lost acknowledged entries starts and votes.
     MemberVotesWithShortLog,
-    /// The nodes that a conductor gains are sent without their feature level.
-    GainedNodesLackLevel,
+    /// The nodes that a conductor gains are sent without their private parts.
+    GainedNodesLackPrivateParts,
     /// A job asks for the nodes of its group one at a time.
     JobAllocatesSingly,
     /// In the search: an agent writes and erases protected disks.

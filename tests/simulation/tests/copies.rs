@@ -10,7 +10,7 @@ fn check(seed: u64) {
 }
 
 #[test]
-fn copies_agree_across_upgrades() {
+fn copies_agree_in_another_sequence() {
     check(0);
 }
 
@@ -31,7 +31,8 @@ fn copies_agree_while_conductors_and_members_fail() {
 }
 
 #[test]
-fn nodes_that_are_sent_without_their_level_break_the_invariant() {
-    let failure = run_comparing_copies(0, Some(Sabotage::GainedNodesLackLevel)).failure.unwrap();
+fn nodes_that_are_sent_without_their_private_parts_break_the_invariant() {
+    let failure =
+        run_comparing_copies(0, Some(Sabotage::GainedNodesLackPrivateParts)).failure.unwrap();
     assert!(failure.invariant == "copies_agree" && failure.what.starts_with("a gained node"));
 }

@@ -1,6 +1,5 @@
 //! The seeds of the search that every build runs, and the proof that its invariants can fail.
 
-use bessemer_domain::FeatureLevel;
 use bessemer_simulation::Sabotage;
 use bessemer_simulation::search::{Coverage, Sequence};
 
@@ -58,56 +57,10 @@ fn search_finds_each_planted_defect_and_shrinks_its_sequence() {
     }
 }
 
-/// The rules of feature level 6 are those of version 0.2.0, which had these faults.
-#[test]
-fn invariants_on_orders_find_the_faults_of_level_6() {
-    let mut missing = vec![
-        "`deploy` overwrites a system",
-        "a rebuild has the hints or the config drive of a failed request",
-        "a rebuild has lost the hints or the config drive across a live system",
-        "a failed order stops a system that it had not touched",
-        "the way back resets a system that was not touched",
-        "a BMC without an identity blocks `power on`",
-        "a board cannot be moved to another node",
-        "the node that has a machine cannot power it on",
-    ];
-    for seed in 0..200 {
-        let mut sequence = Sequence::new(seed);
-        sequence.level = FeatureLevel::BINDS_ORDERS;
-        sequence.highest_level = sequence.level;
-        sequence.orders_level = sequence.level;
-        let found = sequence.violations();
-        missing.retain(|fault| found.iter().all(|(_, message)| message != fault));
-        if missing.is_empty() {
-            return;
-        }
-    }
-    panic!("not found: {missing:?}");
-}
-
-#[test]
-fn invariants_of_isolation_find_the_faults_of_level_6() {
-    let mut missing = vec![
-        "a network is given to another project before a port has left it",
-        "a change of lessee or owner puts two projects on one network",
-        "the network of an adopted system is given to another project",
-        "the agent runs on a tenant's network",
-    ];
-    // Known seeds are tried first, to save time.
-    for seed in [1, 3, 4, 6, 21, 101, 167].into_iter().chain(0..1000) {
-        let found = Sequence::of_tenants(seed, FeatureLevel::BINDS_ORDERS).violations();
-        missing.retain(|fault| found.iter().all(|(_, message)| message != fault));
-        if missing.is_empty() {
-            return;
-        }
-    }
-    panic!("not found: {missing:?}");
-}
-
 #[test]
 fn search_among_tenants_breaks_no_invariant() {
     for seed in 0..40 {
-        let sequence = Sequence::of_tenants(seed, FeatureLevel::SUPPORTED);
+        let sequence = Sequence::of_tenants(seed);
         if let Err(counterexample) = sequence.check(&mut Coverage::default()) {
             panic!("{counterexample}");
         }

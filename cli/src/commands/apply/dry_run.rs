@@ -11,13 +11,12 @@ use bessemer_proto::v1::preview_changes_response::Outcome;
 use bessemer_proto::v1::{
     DeploymentSpec, NodeOrder, PowerTarget, PreviewChangesRequest, SetNodePowerRequest,
 };
-use bessemer_runtime::text::legacy;
+
 use tonic::Code;
 
 use super::difference::Step;
 use super::plan::{NodeDiff, Reconciler};
 use super::work;
-use crate::commands::older_members::is_unknown_call;
 use crate::failure::Failure;
 use crate::files::manifests::{Claim, Machine, Wanted};
 use crate::output::escaped;
@@ -25,16 +24,11 @@ use crate::output::escaped;
 /// The most changes that one request takes.
 const CHANGES_MAX: usize = 1000;
 
-const FULL_CHECK_NEEDS: &str = "needs an operator without a project, and members of version 0.3.0";
+const FULL_CHECK_NEEDS: &str = "needs an operator without a project";
 
-/// A fault of the site, for which version 0.2.0 did not fail a valid manifest.
+/// A fault of the site, which does not make the manifest invalid.
 fn lacks_ramdisk(outcome: &Outcome) -> bool {
-    let reason = if outcome.reason.is_empty() {
-        legacy::failure_reason(&outcome.refusal)
-    } else {
-        Some(outcome.failure_reason.as_str())
-    };
-    reason == Some(Reason::NoDeployRamdisk.as_str())
+    outcome.failure_reason == Reason::NoDeployRamdisk.as_str()
 }
 
 /// The requests for one manifest.
@@ -50,12 +44,10 @@ struct Trial {
 
 impl Reconciler<'_> {
     /// Fails with every refusal that a run would meet. Scripts rely on exit code 0 for a refused
-    /// order on an enrolled node, as in version 0.2.0, so that case fails only if `is_strict`.
+    /// order on an enrolled node, so that case fails only if `is_strict`.
     pub(super) async fn check_plan(&self, wanted: &Wanted, is_strict: bool) -> Result<(), Failure> {
         match self.try_all(Vec::new()).await {
-            Err(Error::Refused(it))
-                if is_unknown_call(&it) || it.code == Code::PermissionDenied =>
-            {
+            Err(Error::Refused(it)) if it.code == Code::PermissionDenied => {
                 if is_strict {
                     return Err(Failure::refused(format!("--strict {FULL_CHECK_NEEDS}")));
                 }

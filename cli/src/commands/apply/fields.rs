@@ -1,7 +1,7 @@
 //! Compares the fields of a manifest with those of a node, without I/O.
 
 use bessemer_domain::model::node::{RaidConfig, RaidLayout};
-use bessemer_proto::v1::{DeploymentSpec, NodeSpec};
+use bessemer_proto::v1::NodeSpec;
 use prost_types::Struct;
 use prost_types::value::Kind;
 use serde_json::{Map, Value};
@@ -129,39 +129,9 @@ fn holds_mask(value: &prost_types::Value) -> bool {
     }
 }
 
-/// Names the parts in which a manifest's deployment differs from the running one.
-pub(super) fn changed_parts(
-    wanted: &DeploymentSpec,
-    running: &DeploymentSpec,
-) -> Vec<&'static str> {
-    let wanted = json(wanted);
-    let running = json(running);
-    // A rebuild keeps the config drive and the hints that a manifest lacks altogether.
-    let differs = |field: &str, path: &str| {
-        let running = running[field].pointer(path).unwrap_or(&Value::Null);
-        let value = wanted.get(field).map(|it| it.pointer(path).unwrap_or(&Value::Null));
-        value.is_some_and(|wanted| !matches_manifest(wanted, running))
-    };
-    // The server stores every checksum in the form of `os_hash_value`.
-    let checksum = |spec: &Value| {
-        let values = ["checksum", "os_hash_value"].map(|field| spec["image"][field].as_str());
-        values.into_iter().flatten().collect::<String>().to_lowercase()
-    };
-    let parts = [
-        ("user data", differs("config_drive", "/user_data")),
-        ("network data", differs("config_drive", "/network_data")),
-        ("meta data", differs("config_drive", "/meta_data")),
-        ("root device hints", differs("root_device", "")),
-        ("image format", differs("image", "/disk_format")),
-        ("image checksum", checksum(&wanted) != checksum(&running)),
-    ];
-    parts.into_iter().filter(|it| it.1).map(|(name, _)| name).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::output::from_json;
 
     #[test]
     fn changed_repeats_instance_info_for_a_new_owner() {
@@ -177,15 +147,5 @@ mod tests {
             changed(&of("blue"), &[], &of("red")),
             ["spec.instance_info.image_source", "spec.owner"]
         );
-    }
-
-    #[test]
-    fn changed_parts_names_removed_meta_data_and_ignores_a_kept_drive() {
-        let spec = |value| from_json::<DeploymentSpec>(value).unwrap();
-        let drive = |meta_data| serde_json::json!({"config_drive": {"meta_data": meta_data}});
-        let running = spec(drive(serde_json::json!({"a": "1", "b": "2"})));
-        let fewer = spec(drive(serde_json::json!({"a": "1"})));
-        assert_eq!(changed_parts(&fewer, &running), ["meta data"]);
-        assert_eq!(changed_parts(&DeploymentSpec::default(), &running), Vec::<&str>::new());
     }
 }

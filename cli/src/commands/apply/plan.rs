@@ -14,7 +14,6 @@ use super::comparison::{Verdict, judge};
 use super::difference::{self, Step};
 use super::fields::shares_secrets;
 use super::{Planned, raid};
-use crate::commands::older_members::is_unknown_call;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage};
 use crate::output::escaped;
@@ -167,10 +166,10 @@ impl Reconciler<'_> {
         request.node.clone_from(&machine.name);
         request.spec = Some(machine.spec.clone());
         let paths = match self.session.client.compare_secrets(request).await {
-            Err(Error::Refused(it)) if is_unknown_call(&it) => {
+            Err(Error::Refused(it)) if it.code == Code::PermissionDenied => {
                 self.uncompared.call_once(|| eprintln!(
-                    "note: stored passwords are kept, because comparing them needs an upgraded \
-                     cluster and the operator role without a project; `bessemer node set` changes one"
+                    "note: stored passwords are kept, because comparing them needs the operator role \
+                     without a project; `bessemer node set` changes one"
                 ));
                 return Ok(());
             }

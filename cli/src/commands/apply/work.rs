@@ -19,10 +19,7 @@ use super::plan::{NodeDiff, Reconciler};
 use super::{Planned, raid};
 use crate::arguments::WaitLimits;
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
-use crate::commands::node::order::send;
 use crate::commands::node::wait::{follow, request_warnings, with_warning_hints, with_warnings};
-use crate::commands::older_members;
-use crate::commands::older_members::is_unknown_call;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage, Wanted, deployment_id};
 
@@ -184,12 +181,7 @@ impl Reconciler<'_> {
         facts: Option<&String>,
     ) -> Result<Result<(Node, Goal), Error>, Failure> {
         let host = node.metadata.as_ref().map_or(&machine.name, |it| &it.name);
-        let mut deployment = machine.request(host);
-        if let Some(spec) = &mut deployment
-            && matches!(step, Step::Deploy(_) | Step::Rebuild(_))
-        {
-            older_members::complete_deployment(&self.session.client, spec).await?;
-        }
+        let deployment = machine.request(host);
         if matches!(step, Step::Wait(_)) {
             return Ok(Ok((node, Goal::Rest)));
         }
@@ -222,17 +214,7 @@ impl Reconciler<'_> {
             Some(Action::Clean(_)) => "manageable",
             _ => "active",
         };
-        let node = match (Box::pin(send(client, order.clone())).await, order.action) {
-            // A member of version 0.1.0 does not know the RPC, and keeps nothing.
-            (Err(Error::Refused(it)), Some(Action::Rebuild(mut request)))
-                if is_unknown_call(&it) && facts.is_none() =>
-            {
-                request.command_id = order.command_id;
-                client.rebuild_node(request).await
-            }
-            (result, _) => result,
-        };
-        Ok((node?, Goal::State(goal)))
+        Ok((Box::pin(client.submit_order(order)).await?, Goal::State(goal)))
     }
 
     /// Takes a step that destroys no data. `request` has the node's id and version.

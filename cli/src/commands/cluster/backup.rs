@@ -26,7 +26,7 @@ use crate::session::Session;
 pub(crate) struct Backup {
     /// Output file; an existing backup is replaced atomically. With --keep, a directory
     file: PathBuf,
-    /// Compress the backup. Versions before 0.3.0 cannot restore it
+    /// Compress the backup
     #[arg(long)]
     compress: bool,
     /// Write scheduled-TIME.backup into the directory, and keep the newest N such files. On a full
@@ -65,6 +65,11 @@ pub(crate) fn keys_needed(state: &State) -> Vec<String> {
 }
 
 impl Backup {
+    /// Writes and verifies a compressed backup.
+    pub(super) async fn save_to(client: &Client, file: &Path) -> Result<Header, Failure> {
+        Self { file: file.to_owned(), compress: true, keep: None }.save(client, file, None).await
+    }
+
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let series = self.keep.map(|keep| Series::new(&self.file, keep.into())).transpose()?;
         let file = series.as_ref().map_or_else(|| self.file.clone(), Series::next_file);
@@ -161,7 +166,7 @@ impl Restore {
         let dir = data_dir.clone();
         let (restored, keys) = tokio::task::spawn_blocking(move || {
             let member = SoleMember { id: MemberId(member_id), address: &address };
-            let restored = backup::restore(&file, &dir, member, &actor)?;
+            let restored = backup::restore(&file, &dir, member, &actor, Vec::new())?;
             Ok((restored, keys_needed(&backup::read_state(&file)?.1)))
         })
         .await

@@ -28,7 +28,7 @@ pub(crate) struct Release {
     /// Release all held nodes.
     #[arg(long)]
     all: bool,
-    /// Trust the backup: carry out the held actions, which can destroy newer data.
+    /// Carry out the held actions. After a restore, they can destroy data that is newer than the backup.
     #[arg(long)]
     resume: bool,
     /// Leave `available` nodes available. By default they become `manageable`.

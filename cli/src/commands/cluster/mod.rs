@@ -1,4 +1,4 @@
-//! `bessemer cluster`: status, membership, settings and backups.
+//! `bessemer cluster`: status, membership, settings, backups and upgrades.
 
 pub(crate) mod backup;
 mod backup_series;
@@ -6,6 +6,7 @@ mod holds;
 mod members;
 pub(crate) mod recover;
 mod settings;
+mod upgrade;
 pub(crate) mod versions;
 
 pub(crate) use members::promote;
@@ -78,7 +79,10 @@ pub(crate) enum ClusterCommand {
     /// Make a stopped API service the only voter, after the others were lost. On a host that `init`
     /// set up, use `init --recover`.
     Recover(recover::Recover),
-    /// List the nodes that are held since a restore, and what would happen to them.
+    /// Upgrade the site to this version, after its package was installed on every host: check the
+    /// hosts, take a backup, restart all services together, and wait until the site serves again.
+    Upgrade(upgrade::Upgrade),
+    /// List the nodes that are held since a restore or an upgrade, and what would happen to them.
     Holds,
     /// Release held nodes. Their pending work is cancelled, and no machine is touched.
     Release(holds::Release),
@@ -116,6 +120,7 @@ impl ClusterCommand {
             Self::Holds => holds::list(session).await,
             Self::Release(release) => release.run(session).await,
             Self::Settings(settings) => settings.run(session).await,
+            Self::Upgrade(upgrade) => Box::pin(upgrade.run(session)).await,
             Self::Snapshot => snapshot(session).await,
             Self::Backup(backup) => backup.run(session).await,
             Self::Recover(recover) => Box::pin(recover.run(session)).await,
@@ -135,13 +140,17 @@ async fn snapshot(session: &Session) -> Result<(), Failure> {
 
 async fn status(session: &Session) -> Result<(), Failure> {
     let client = &session.client;
-    let (status, members, conductors, versions) = tokio::try_join!(
+    let (status, members, versions) = tokio::try_join!(
         client.get_status(GetStatusRequest {}),
         client.list_members(ListMembersRequest {}),
-        client.list_conductors(ListConductorsRequest {}),
-        versions::fetch(client),
+        versions::fetch(client)
     )?;
-    let (members, conductors) = (members.members, conductors.conductors);
+    let members = members.members;
+    // A member that waits has no conductors to list, and must still be able to say why.
+    let conductors = match status.waits_for.as_str() {
+        "" => client.list_conductors(ListConductorsRequest {}).await?.conductors,
+        _ => Vec::new(),
+    };
     match session.format {
         Format::Json | Format::Yaml => session.format.data(&json!({
             "status": message_json(&status),
@@ -196,6 +205,8 @@ fn report(
         ("Nodes", nodes),
     ];
     if !status.waits_for.is_empty() {
+        // A member that waits has no state to show.
+        summary.retain(|(name, _)| !["Revision", "Hash", "Nodes"].contains(name));
         summary.push(("Waits for", status.waits_for.clone()));
     }
     let summary = fields(&summary);
@@ -251,13 +262,13 @@ mod tests {
             ..Conductor::default()
         };
         let versions = crate::output::from_json(json!({
-            "feature_level": 4,
-            "supported_feature_level": 5,
-            "processes": [
-                {"kind": "member", "name": "1", "version": "0.1.0"},
-                {"kind": "conductor", "name": "c1", "error": "refused"},
-            ],
-        }));
+                    "feature_level": 9,
+                    "processes": [
+                        {"kind": "member", "name": "1", "version": "0.1.0"},
+                        {"kind": "member", "name": "2", "version": "0.2.0"},
+        {"kind": "conductor", "name": "c1", "error": "refused"},
+                    ],
+                }));
         let members = [member(1, false), member(2, true)];
         let text =
             report(&status, &members, &[conductor], Some(&versions.unwrap()), SystemTime::now());
@@ -268,7 +279,7 @@ Revision       57
 Hash           abcd
 Log            12 to 40, applied 40, snapshot 0 (member 1)
 Version        0.1.0
-Feature level  4; rises to 5 when all members and conductors are upgraded
+Feature level  9; the processes run different versions, so run `bessemer cluster upgrade`
 Nodes          3: 2 active, 1 deploying
 
 MEMBER  ADDRESS        ROLE    UP   LOG  LAG
@@ -280,6 +291,7 @@ c1         online  -    3      -      fake            http://10.0.0.9:6386
 
 PROCESS    NAME  VERSION
 member     1     0.1.0
+member     2     0.2.0
 conductor  c1    unknown: refused
 ";
         assert_eq!(text, expected);

@@ -1,6 +1,9 @@
 //! The feature level and the version of each process.
 
+use std::collections::BTreeSet;
+
 use bessemer_client::{Client, Error};
+use bessemer_domain::FeatureLevel;
 use bessemer_proto::v1::{GetVersionsRequest, Versions};
 use tonic::Code;
 
@@ -22,11 +25,20 @@ pub(crate) async fn fetch(client: &Client) -> Result<Option<Versions>, Error> {
 pub(crate) fn feature_level(versions: Option<&Versions>) -> String {
     match versions {
         None => "unknown: this member is too old to report it".to_owned(),
-        Some(versions) if versions.feature_level < versions.supported_feature_level => format!(
-            "{}; rises to {} when all members and conductors are upgraded",
-            versions.feature_level, versions.supported_feature_level
+        Some(versions) if versions.feature_level < FeatureLevel::CURRENT.0 => format!(
+            "{}; to upgrade the site to {}, install that version on every host and run `bessemer cluster upgrade`",
+            versions.feature_level,
+            env!("CARGO_PKG_VERSION")
         ),
-        Some(versions) => versions.feature_level.to_string(),
+        Some(versions) => {
+            let known = versions.processes.iter().map(|it| &it.version).filter(|it| !it.is_empty());
+            let advice = if known.collect::<BTreeSet<_>>().len() > 1 {
+                "; the processes run different versions, so run `bessemer cluster upgrade`"
+            } else {
+                ""
+            };
+            format!("{}{advice}", versions.feature_level)
+        }
     }
 }
 

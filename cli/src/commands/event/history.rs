@@ -24,6 +24,8 @@ pub(super) async fn of_cluster(
     screen: &mut Screen,
     mut take: impl FnMut(&Chain, &Event) -> Result<(), Failure>,
 ) -> Result<Chain, Failure> {
+    // The status is the member's own view, which can be incomplete until it has served a read.
+    client.list_events(ListEventsRequest { page_size: 1, ..ListEventsRequest::default() }).await?;
     let newest = match client.get_status(GetStatusRequest {}).await {
         Err(error) if error.reason() == Some(ErrorCode::PermissionDenied.reason()) => {
             return Err(cannot_verify(&error.to_string()));

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use bessemer_domain::migrate::Reader;
 use bessemer_domain::{EventHash, EventRecord, SealedEvent, State};
 use bessemer_proto::v1::{Event, Node};
 use bessemer_wire::node;
@@ -27,7 +28,7 @@ pub(crate) struct Replay {
 impl Replay {
     /// Verifies and folds the history, and prints the nodes. Contacts no cluster.
     pub(super) fn run(self, session: &Session) -> Result<(), Failure> {
-        let mut state = State::initial();
+        let mut reader = Reader::default();
         let chain = history::of_file(&self.file, self.at_revision, |chain, event| {
             if let Some(dropped) = chain.dropped() {
                 return Err(Failure::refused(format!(
@@ -36,7 +37,8 @@ impl Replay {
                     dropped.revision
                 )));
             }
-            state.evolve(&sealed(event)?);
+            let event = sealed(event)?;
+            reader.fold(&event.record, event.hash);
             Ok(())
         })?;
         if let Some(asked) = self.at_revision.filter(|asked| *asked > chain.revision()) {
@@ -45,6 +47,7 @@ impl Replay {
                 "--at {asked} is beyond the newest revision in {path}, {newest}"
             )));
         }
+        let state = reader.into_state();
         let Some(wanted) = self.node else {
             let nodes: Vec<_> = state.nodes().map(|node| node::to_proto(&state, node)).collect();
             return session.format.list(&nodes, &NODES);

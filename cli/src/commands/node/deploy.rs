@@ -12,7 +12,6 @@ use super::fan_out::{NodeRequest, Verb};
 use super::order::Order;
 use crate::arguments::{ArgumentError, DigestWait, KeyValue};
 use crate::commands::image_argument::{ImageDigest, image_spec};
-use crate::commands::older_members;
 use crate::commands::partition_arguments::PartitionArguments;
 use crate::commands::step_argument::RequestedSteps;
 use crate::failure::Failure;
@@ -70,21 +69,7 @@ pub(crate) struct Rebuild {
 pub(crate) struct NodeNetworkData {
     /// Put each node's own `network_data` on its config drive
     #[arg(long, help_heading = "Config drive")]
-    node_network_data: bool,
-}
-
-impl NodeNetworkData {
-    /// Whether the option is given. Fails if a member would ignore it.
-    pub(crate) async fn checked(&self, session: &Session) -> Result<bool, Failure> {
-        let level = bessemer_domain::FeatureLevel::COPIES_NETWORK_DATA;
-        if self.node_network_data
-            && older_members::has_level(&session.client, level).await? == Some(false)
-        {
-            let message = "--node-network-data needs all members and conductors upgraded";
-            return Err(Failure::refused(message));
-        }
-        Ok(self.node_network_data)
-    }
+    pub(crate) node_network_data: bool,
 }
 
 /// The start of the deployed system.
@@ -93,18 +78,7 @@ pub(crate) struct Kexec {
     /// Start the system from the agent, without a firmware boot, where that is possible. Needs a
     /// config drive, and cloud-init in the image
     #[arg(long, help_heading = "Image")]
-    kexec: bool,
-}
-
-impl Kexec {
-    /// Whether the option is given. Fails if a member would ignore it.
-    pub(crate) async fn checked(&self, session: &Session) -> Result<bool, Failure> {
-        let level = bessemer_domain::FeatureLevel::STARTS_BY_KEXEC;
-        if self.kexec && older_members::has_level(&session.client, level).await? == Some(false) {
-            return Err(Failure::refused("--kexec needs all members and conductors upgraded"));
-        }
-        Ok(self.kexec)
-    }
+    pub(crate) kexec: bool,
 }
 
 /// Parts of the previous deployment that a rebuild drops.
@@ -232,8 +206,8 @@ impl std::str::FromStr for RootDeviceHint {
 
 impl Deploy {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
-        self.order.node_network_data = self.network.checked(session).await?;
-        self.order.kexec = self.kexec.checked(session).await?;
+        self.order.node_network_data = self.network.node_network_data;
+        self.order.kexec = self.kexec.kexec;
         self.order.verb.wait.skips_digest = self.digest.no_wait_for_digest;
         let spec =
             Some(self.details.uploaded(session, self.image.as_deref(), &mut self.order).await?);
@@ -249,7 +223,7 @@ impl Adopt {
         if self.details.wait_for_boot {
             return Err(Failure::refused("--wait-for-boot does not apply: adoption boots nothing"));
         }
-        let spec = Some(self.details.spec(session, self.image.as_deref()).await?);
+        let spec = Some(self.details.spec(self.image.as_deref())?);
         let ask = async |asked: NodeRequest| {
             let node = session.client.adopt_node(request(asked, spec.clone())).await?;
             Ok((node, Goal::State("active")))
@@ -260,8 +234,8 @@ impl Adopt {
 
 impl Rebuild {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
-        self.order.node_network_data = self.network.checked(session).await?;
-        self.order.kexec = self.kexec.checked(session).await?;
+        self.order.node_network_data = self.network.node_network_data;
+        self.order.kexec = self.kexec.kexec;
         self.order.verb.wait.skips_digest = self.digest.no_wait_for_digest;
         let is_repeat = self.image.is_none() && self.details.is_bare();
         let spec = match is_repeat {
@@ -285,18 +259,14 @@ impl DeploymentArguments {
         order: &mut Order,
     ) -> Result<DeploymentSpec, Failure> {
         order.verb.wait.wait |= self.wait_for_boot;
-        let mut spec = self.spec(session, image).await?;
+        let mut spec = self.spec(image)?;
         if let Some((argument, image)) = image.zip(spec.image.as_mut()) {
             order.supply(session, argument, image).await?;
         }
         Ok(spec)
     }
 
-    pub(crate) async fn spec(
-        &self,
-        session: &Session,
-        image: Option<&str>,
-    ) -> Result<DeploymentSpec, Failure> {
+    pub(crate) fn spec(&self, image: Option<&str>) -> Result<DeploymentSpec, Failure> {
         let hints = self.root_device.iter().map(|hint| (hint.0.clone(), hint.1.clone()));
         let image = match image {
             Some(image) => Some(ImageSpec {
@@ -310,7 +280,7 @@ impl DeploymentArguments {
                 ));
             }
         };
-        let mut spec = DeploymentSpec {
+        Ok(DeploymentSpec {
             image,
             deploy_interface: self.deploy_interface.clone(),
             image_download_source: self.image_download_source.clone(),
@@ -330,9 +300,7 @@ impl DeploymentArguments {
             } else {
                 0
             },
-        };
-        older_members::complete_deployment(&session.client, &mut spec).await?;
-        Ok(spec)
+        })
     }
 
     fn anaconda(&self) -> Result<Option<AnacondaOptions>, Failure> {

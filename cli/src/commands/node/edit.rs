@@ -198,7 +198,7 @@ async fn preview_deletion(session: &Session, meant: &SelectedNodes) -> Result<()
             message!(PreviewChangesRequest { changes: batch.iter().map(change).collect() });
         match session.client.preview_changes(request).await {
             Ok(preview) => refusals.extend(preview.outcomes.into_iter().map(|it| it.refusal)),
-            // An older member cannot preview a deletion, and a reader may not.
+            // A reader may not preview a deletion.
             Err(Error::Refused(it)) => {
                 eprintln!("warning: the deletion was not checked: {}", it.message);
                 break;

@@ -65,7 +65,7 @@ fn add(rows: &mut Vec<Row>, event: &Event, data: &Value, all: &[Event]) {
                 };
             }
         }
-        // Below feature level 7, an order has only its plan.
+        // An order that a version before 0.3.0 recorded has only its plan.
         "node.plan_started" if is_before_operations(event, all) => {
             let operation = text("/plan/kind").to_owned();
             rows.push(Row {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_client::{Client, Error, Goal};
+use bessemer_client::{Error, Goal};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{ImageSpec, Node, NodeOrder, PowerTarget};
 
@@ -10,30 +10,11 @@ use super::fan_out::{NodeRequest, Verb};
 use super::refusal::with_options;
 use super::selection::SelectedNodes;
 use super::{label, preview};
-use crate::commands::{older_members, upload};
+use crate::commands::upload;
 use crate::confirm;
 use crate::failure::Failure;
 use crate::output::escaped;
 use crate::session::Session;
-
-/// Members of every version know the RPC of each action, so an order without terms uses that.
-pub(crate) async fn send(client: &Client, order: NodeOrder) -> Result<Node, Error> {
-    let Some(action) = order.action.clone() else { return client.submit_order(order).await };
-    let mut plain = NodeOrder::new(action.clone(), &[]);
-    plain.command_id.clone_from(&order.command_id);
-    macro_rules! dispatch {
-        ($($action:ident $method:ident),+) => {
-            match action {
-                $(Action::$action(mut it) if plain == order => {
-                    it.command_id = order.command_id;
-                    client.$method(it).await
-                })+
-                _ => client.submit_order(order).await,
-            }
-        };
-    }
-    bessemer_proto::with_orders!(dispatch)
-}
 
 /// The nodes of a destructive verb.
 #[derive(Debug, clap::Args)]
@@ -73,15 +54,8 @@ impl Order {
                     .await?
             }
         };
-        let skips = matches!(&meant, SelectedNodes::Many(batch) if batch.unallocated);
         // A node can be allocated between the list and its order.
-        let unallocated =
-            skips && older_members::check_allocations(&session.client).await? == Some(true);
-        if self.allocation.is_some()
-            && older_members::check_allocations(&session.client).await? == Some(false)
-        {
-            return Err(Failure::refused("--allocation needs all members and conductors upgraded"));
-        }
+        let unallocated = matches!(&meant, SelectedNodes::Many(batch) if batch.unallocated);
         let order = |action| {
             let mut order = NodeOrder::new(action, &self.reset);
             order.expected_facts.clone_from(&self.expect);
@@ -111,7 +85,7 @@ impl Order {
             let facts = confirmed.get(&asked.node).cloned().transpose().map_err(with_options)?;
             let mut order = order(action(asked));
             order.expected_facts.extend(facts);
-            let node = Box::pin(send(&session.client, order)).await.map_err(|error| {
+            let node = Box::pin(session.client.submit_order(order)).await.map_err(|error| {
                 let outdated = confirm::as_outdated(&error).filter(|_| !confirmed.is_empty());
                 outdated.unwrap_or_else(|| with_options(error))
             })?;

@@ -40,14 +40,10 @@ pub(super) async fn show(
                 preview.node = None;
                 item["preview"] = json(&preview);
             }
-            // A reader, or a client of an older member, still gets the list.
+            // A reader still gets the list.
             Err(Error::Refused(it))
-                if it.code == Code::Unimplemented
-                    || (it.code == Code::PermissionDenied
-                        && it
-                            .metadata
-                            .get("call")
-                            .is_some_and(|it| it.ends_with("/PreviewOrder"))) =>
+                if it.code == Code::PermissionDenied
+                    && it.metadata.get("call").is_some_and(|it| it.ends_with("/PreviewOrder")) =>
             {
                 eprintln!("warning: no preview: {}", escaped(&it.message));
                 return session.format.list(nodes, &NODES);

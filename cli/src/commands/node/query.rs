@@ -3,7 +3,6 @@
 use bessemer_domain::model::node::HardwareType;
 use bessemer_domain::model::selector::Selector;
 use bessemer_proto::v1::{GetNodeHealthRequest, GetNodeRequest, NodeFilter};
-use bessemer_wire::filter::with_selector;
 
 use super::columns::NODES;
 use crate::failure::Failure;
@@ -96,7 +95,7 @@ impl List {
         };
         let selector = self.select.unwrap_or_default();
         super::selection::warn_of(session, &selector).await;
-        let filter = with_selector(filter, selector);
+        let filter = NodeFilter { selector: selector.to_string(), ..filter };
         if self.watch {
             return Box::pin(super::watch::run(session, filter)).await;
         }

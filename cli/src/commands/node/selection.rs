@@ -2,14 +2,12 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use bessemer_client::Error;
 use bessemer_domain::model::selector::{NodeKey, Selector};
 use bessemer_proto::message;
 use bessemer_proto::v1::{GetNodeRequest, Node, SelectNodesRequest, SelectNodesResponse};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::range::{NAMES_MAX, NodeRange};
-use crate::commands::older_members;
 use crate::failure::Failure;
 use crate::output::escaped;
 use crate::session::Session;
@@ -100,12 +98,7 @@ impl Selection {
             selector: selector.to_string(),
             action: action.to_owned()
         });
-        let found = match session.client.select_nodes(request).await {
-            Err(Error::Refused(it)) if older_members::is_unknown_call(&it) => {
-                older_members::select_nodes(&session.client, selector, action).await?
-            }
-            found => found?,
-        };
+        let found = session.client.select_nodes(request).await?;
         print_warnings(&found);
         if found.nodes.is_empty() {
             return Err(Failure::refused("no node matches --select")

@@ -8,7 +8,6 @@ use super::deploy::RootDeviceHint;
 use super::fan_out::NodeRequest;
 use super::order::Order;
 use crate::commands::image_argument::{ImageDigest, image_spec};
-use crate::commands::older_members;
 use crate::commands::partition_arguments::PartitionArguments;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -35,7 +34,6 @@ impl Stage {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let image_type = self.partitions.image_type.clone();
         let mut image = ImageSpec { image_type, ..image_spec(&self.image, &self.digest)? };
-        older_members::complete_image(&session.client, &mut image).await?;
         self.order.supply(session, &self.image, &mut image).await?;
         let template = StageImageRequest {
             image: Some(image),

@@ -34,7 +34,7 @@ impl Validate {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let is_given = self.image.is_some() || !self.details.is_bare();
         let deployment = match is_given {
-            true => Some(self.details.spec(session, self.image.as_deref()).await?),
+            true => Some(self.details.spec(self.image.as_deref())?),
             false => None,
         };
         let request = ValidateNodeRequest { node: self.node, deployment };

@@ -4,9 +4,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bessemer_client::Error;
+use bessemer_domain::Invalid;
 use bessemer_domain::model::baseline::Drift;
 use bessemer_domain::model::selector::{Field, NodeKey, Selector};
-use bessemer_domain::{FeatureLevel, Invalid};
 use bessemer_proto::message;
 use bessemer_proto::v1::health_check::{CallBack, Kind};
 use bessemer_proto::v1::{
@@ -20,7 +20,6 @@ use crate::commands::node::deploy::{DeploymentArguments, Kexec, NodeNetworkData,
 use crate::commands::node::preview;
 use crate::commands::node::refusal::with_options;
 use crate::commands::node::selection::{INCLUDE_ALLOCATED, Selection};
-use crate::commands::older_members;
 use crate::confirm;
 use crate::failure::Failure;
 use crate::output::{escaped, print};
@@ -145,22 +144,11 @@ impl RolloutArguments {
     }
 
     /// Fails if an option would be ignored.
-    async fn check(&self, session: &Session) -> Result<(), Failure> {
+    fn check(&self) -> Result<(), Failure> {
         if !self.runbooks.is_empty() && !self.details.is_bare() {
             return Err(Failure::refused("the options of a deployment do not apply to --runbook"));
         }
-        let options = [
-            ("--runbook", !self.runbooks.is_empty()),
-            ("--max-per", !self.limits.max_per.is_empty()),
-            ("--wait-for-release", self.limits.wait_for_release),
-        ];
-        let level = FeatureLevel::SCHEDULES_ROLLOUTS;
-        if let Some((option, _)) = options.into_iter().find(|it| it.1)
-            && older_members::has_level(&session.client, level).await? == Some(false)
-        {
-            let message = format!("{option} needs all members and conductors upgraded");
-            return Err(Failure::refused(message));
-        }
+
         Ok(())
     }
 
@@ -196,22 +184,20 @@ impl RolloutArguments {
 
     /// The request, without a command id.
     pub(super) async fn request(&self, session: &Session) -> Result<CreateRolloutRequest, Failure> {
-        self.check(session).await?;
+        self.check()?;
         let verb = self.verb();
         let (nodes, skip_allocated) = match self.selection.matches(session, verb).await? {
             // The rollout gets all nodes, so that it records those that it skips.
-            Some(found)
-                if older_members::check_allocations(&session.client).await? == Some(true) =>
-            {
+            Some(found) => {
                 if found.nodes.iter().any(|it| !it.skip_cause.is_empty()) {
                     eprintln!("note: allocated nodes are skipped; {INCLUDE_ALLOCATED}");
                 }
                 (found.nodes.into_iter().map(|it| it.id).collect(), found.unallocated)
             }
-            _ => (self.selection.resolve_for(session, verb).await?.names(), false),
+            None => (self.selection.resolve_for(session, verb).await?.names(), false),
         };
         let deployment = match self.runbooks.is_empty() {
-            true => Some(self.details.spec(session, self.image.as_deref()).await?),
+            true => Some(self.details.spec(self.image.as_deref())?),
             false => None,
         };
         let limits = &self.limits;
@@ -219,8 +205,8 @@ impl RolloutArguments {
             name: self.name.clone(),
             reset: self.reset.reset.clone(),
             skip_allocated,
-            node_network_data: self.network.checked(session).await?,
-            kexec: self.kexec.checked(session).await?,
+            node_network_data: self.network.node_network_data,
+            kexec: self.kexec.kexec,
             nodes,
             spec: Some(RolloutSpec {
                 verb: verb.to_owned(),

@@ -251,14 +251,6 @@ mod tests {
                 let mut table: Table = required.parse().unwrap();
                 insert(&mut table, row[3], converted(sample, row[4]).unwrap());
                 let error = match file {
-                    "api"
-                        if ["boot_seconds", "automat", "cleaning."]
-                            .iter()
-                            .any(|it| row[3].starts_with(it)) =>
-                    {
-                        table.retain(|key, _| row[3].starts_with(key));
-                        table.try_into::<bessemer_api::Options>().err()
-                    }
                     "api" => table.try_into::<bessemer_api::Config>().err(),
                     "conductor" => table.try_into::<bessemer_conductor::Config>().err(),
                     _ => table.try_into::<bessemer_image_cache::Config>().err(),

@@ -261,6 +261,13 @@ fn conductor(
         fast_track: Default::default(),
         power_sync: PowerSyncConfig::default(),
         sensors: Default::default(),
+        cluster_id: None,
+        bmc_address: None,
+        proxy: None,
+        no_proxy: Vec::new(),
+        ironic_networking: Default::default(),
+        neutron: Default::default(),
+        logs: Default::default(),
         metrics_listen: None,
         telemetry: bessemer_runtime::telemetry::Config::default(),
     }

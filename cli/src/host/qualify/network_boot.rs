@@ -27,8 +27,7 @@ pub(super) async fn start(
     check_network_boot(http.ip(), range)?;
     let mut site = Site::default();
     site.set(BTreeMap::from([(settings::BOOT_RANGE.name.to_owned(), Some(range.to_owned()))]));
-    let mut dirs = HostDirs::default();
-    dirs.dir = Some(services.directory.clone());
+    let dirs = HostDirs { dir: Some(services.directory.clone()) };
     let mut own: Vec<_> = macs.iter().map(|mac| format!("dhcp-mac=set:tested,{mac}")).collect();
     own.extend(["dhcp-ignore=tag:!tested", "leasefile-ro"].map(str::to_owned));
     let config = dnsmasq::render(&dirs, &site, http.ip(), (0, 1), &own.join("\n"))

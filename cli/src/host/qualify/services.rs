@@ -8,7 +8,6 @@ use std::time::Duration;
 use bessemer_access::Role;
 use bessemer_api::Member;
 use bessemer_client::Client;
-use bessemer_domain::FeatureLevel;
 use bessemer_hardware::fake::AgentRunner;
 use bessemer_proto::{message, v1};
 use prost_types::FieldMask;
@@ -156,11 +155,10 @@ impl Services {
         let stop = CancellationToken::new();
         let mut conductor = Conductor { runtime: Some(runtime), stop: stop.clone(), stopped: None };
         let config = self.conductor_config.clone();
-        let mut options = bessemer_conductor::Options::default();
-        options.bmc_address = self.bmc_address;
+        let config = bessemer_conductor::Config { bmc_address: self.bmc_address, ..config };
         let start = async move {
             let runner = AgentRunner::Program(PathBuf::new());
-            bessemer_conductor::start_with_options(config, &options, runner, stop).await
+            bessemer_conductor::start(config, runner, stop).await
         };
         let started = handle.spawn(start).await.map_err(failed(ERROR))?.map_err(failed(ERROR))?;
         conductor.stopped = Some(handle.spawn(started.stopped()));
@@ -174,10 +172,9 @@ impl Services {
     }
 
     async fn is_ready(&self) -> Result<bool, bessemer_client::Error> {
-        let level = self.client.get_status(v1::GetStatusRequest {}).await?.feature_level;
         let conductors =
             self.client.list_conductors(v1::ListConductorsRequest {}).await?.conductors;
-        Ok(level >= FeatureLevel::OBSERVES_ONLY.0 && conductors.iter().any(|it| it.online))
+        Ok(conductors.iter().any(|it| it.online))
     }
 
     /// Afterwards it sends no request.

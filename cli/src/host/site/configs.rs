@@ -5,28 +5,24 @@ use std::path::Path;
 use bessemer_host::checks::{CheckError, Checks};
 use bessemer_host::files::{HostDirs, Service};
 use bessemer_runtime::chain;
-use bessemer_runtime::config::{Binding, ConfigError, Settings};
+use bessemer_runtime::config::{ConfigError, Settings};
 use tokio::task::block_in_place;
 
 use crate::failure::Failure;
 
-pub(super) fn member(
-    dirs: &HostDirs,
-) -> Result<(bessemer_api::Config, bessemer_api::Options), Failure> {
-    load(&dirs.file(Service::Member.file()), bessemer_api::Options::read)
+pub(super) fn member(dirs: &HostDirs) -> Result<bessemer_api::Config, Failure> {
+    load(&dirs.file(Service::Member.file()), bessemer_api::Config::read)
 }
 
-pub(super) fn conductor(
-    dirs: &HostDirs,
-) -> Result<(bessemer_conductor::Config, bessemer_conductor::Options), Failure> {
-    let (config, mut options) =
-        load(&dirs.file(Service::Conductor.file()), bessemer_conductor::Options::read)?;
-    options.logs.dir.get_or_insert_with(|| dirs.var().join("operation-logs"));
-    Ok((config, options))
+pub(super) fn conductor(dirs: &HostDirs) -> Result<bessemer_conductor::Config, Failure> {
+    let mut config: bessemer_conductor::Config =
+        load(&dirs.file(Service::Conductor.file()), Settings::config)?;
+    config.logs.dir.get_or_insert_with(|| dirs.var().join("operation-logs"));
+    Ok(config)
 }
 
-pub(super) fn cache(dirs: &HostDirs) -> Result<(bessemer_image_cache::Config, Binding), Failure> {
-    load(&dirs.file(Service::ImageCache.file()), |settings| settings.split(Binding::KEYS))
+pub(super) fn cache(dirs: &HostDirs) -> Result<bessemer_image_cache::Config, Failure> {
+    load(&dirs.file(Service::ImageCache.file()), Settings::config)
 }
 
 fn load<T>(
@@ -61,13 +57,12 @@ async fn check(
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let settings = Settings::read(Some(path))?;
     if service == Service::Member {
-        let (config, options) = bessemer_api::Options::read(&settings)?;
-        block_in_place(|| bessemer_api::check_with(&config, &options))?;
+        let config = bessemer_api::Config::read(&settings)?;
+        block_in_place(|| bessemer_api::check(&config))?;
     } else if service == Service::Conductor {
-        let (config, options) = bessemer_conductor::Options::read(&settings)?;
-        bessemer_conductor::check_with(&config, &options).await?;
+        bessemer_conductor::check(&settings.config()?).await?;
     } else {
-        let (config, _): (_, Binding) = settings.split(Binding::KEYS)?;
+        let config = settings.config()?;
         block_in_place(|| bessemer_image_cache::check(&config))?;
     }
     Ok(())

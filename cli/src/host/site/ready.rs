@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bessemer_client::{Client, Error};
-use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::site::ports;
 use bessemer_host::files::{HostDirs, Membership};
 use bessemer_host::manager::is_retired;
@@ -45,7 +44,7 @@ pub(super) async fn until_voter(
     own: &Membership,
 ) -> Result<(), Failure> {
     // It is one, under its old address.
-    if configs::member(dirs)?.1.members_moved {
+    if configs::member(dirs)?.members_moved {
         return Ok(());
     }
     let members = loop {
@@ -71,23 +70,17 @@ pub(super) async fn until_voter(
     }
 }
 
-/// Waits until the conductor is online, and the manager has registered the host. The latter is
-/// impossible while older members run.
+/// Waits until the conductor is online, and the manager has registered the host.
 pub(super) async fn until_registered(
     dirs: &HostDirs,
     client: &Client,
     id: u64,
 ) -> Result<(), Failure> {
-    let conductor = configs::conductor(dirs)?.0.id;
+    let conductor = configs::conductor(dirs)?.id;
     let is_ready = async || {
         let conductors = client.list_conductors(v1::ListConductorsRequest {}).await?.conductors;
         if !conductors.iter().any(|it| it.id == conductor && it.online) {
             return Ok(false);
-        }
-        if client.get_status(v1::GetStatusRequest {}).await?.feature_level
-            < FeatureLevel::HOLDS_SITE.0
-        {
-            return Ok(true);
         }
         let hosts = client.list_hosts(v1::ListHostsRequest::default()).await?.hosts;
         Ok(hosts.iter().any(|host| host.id == id && host.state != "joining"))

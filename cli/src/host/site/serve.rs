@@ -49,7 +49,7 @@ impl Serve {
         if self.manager_only {
             return Ok(Box::pin(manager::run_process(self.dirs, Box::new(InProcess))).await?);
         }
-        let logs = configs::member(&self.dirs)?.0.telemetry;
+        let logs = configs::member(&self.dirs)?.telemetry;
         let _telemetry = telemetry::init("bessemer", &logs).map_err(failed("telemetry"))?;
         let stop = bessemer_runtime::on_signal().map_err(failed("signals"))?;
         let mut services = JoinSet::new();
@@ -71,18 +71,16 @@ impl Serve {
         dirs.check_not_retired()?;
         let own = dirs.membership()?;
         certificates::renew(dirs, &own, Renew::Due)?;
-        let (member, options) = configs::member(dirs)?;
-        let (conductor, conductor_options) = configs::conductor(dirs)?;
-        let (cache, cache_binding) = configs::cache(dirs)?;
-        let cache = bessemer_image_cache::start_with(cache, &cache_binding, stop.clone())
+        let member = configs::member(dirs)?;
+        let conductor = configs::conductor(dirs)?;
+        let cache = configs::cache(dirs)?;
+        let cache = bessemer_image_cache::start(cache, stop.clone())
             .await
             .map_err(failed("image cache"))?;
         services.spawn(async { cache.finished().await.map_err(failed("image cache")) });
-        let member = bessemer_api::start_with(member, options, stop.clone())
-            .await
-            .map_err(failed("member"))?;
+        let member = bessemer_api::start(member, stop.clone()).await.map_err(failed("member"))?;
         services.spawn(async { member.stopped().await.map_err(failed("member")) });
-        check_ports(&conductor, conductor_options.bmc_address)?;
+        check_ports(&conductor, conductor.bmc_address)?;
         let joined = CancellationToken::new();
         let mode = Mode::Embedded(joined.clone());
         let manager = manager::run(dirs.clone(), Box::new(InProcess), mode, stop.clone());
@@ -100,14 +98,10 @@ impl Serve {
         joined.cancel();
         let agent =
             conductor.fake.as_ref().map(|fake| fake.agent_program.clone()).unwrap_or_default();
-        let conductor = bessemer_conductor::start_with_options(
-            conductor,
-            &conductor_options,
-            AgentRunner::Program(agent),
-            stop.clone(),
-        )
-        .await
-        .map_err(failed("conductor"))?;
+        let conductor =
+            bessemer_conductor::start(conductor, AgentRunner::Program(agent), stop.clone())
+                .await
+                .map_err(failed("conductor"))?;
         services.spawn(async {
             conductor.stopped().await;
             Ok(())

@@ -1,12 +1,12 @@
 //! Applies a command: decides it, seals its events, and adds the events that follow from them.
 
 use crate::machine::{
-    Accepted, Command, CommandBody, Event, Outcome, SealedEvent, State, Subject, decide, legacy,
+    Accepted, Command, CommandBody, Event, Outcome, SealedEvent, State, Subject, decide,
 };
 use crate::model::ids::{CommandId, NodeId, RestorationId, RolloutId};
 use crate::model::order::Terms;
 use crate::model::rollout::{RolloutPlan, RolloutSpec};
-use crate::model::{FeatureLevel, Refused, Rejection, Timestamp};
+use crate::model::{Refused, Rejection, Revision, Timestamp};
 
 impl State {
     /// Decides a command and folds its events. Idempotent: a retry returns the first outcome and no
@@ -30,16 +30,21 @@ impl State {
                 self.place_nodes(command, misplaced, &mut sealed);
                 (Ok(self.accepted(&sealed)), sealed)
             }
-            Err(refused) if self.feature_level < FeatureLevel::RECORDS_CAUSES => {
-                (Err(refused.rejection.into()), Vec::new())
-            }
             Err(refused) => (Err(refused), Vec::new()),
         };
-        let forgotten_upto = self.outcomes.remember(command, self.now, &outcome);
-        if self.feature_level >= FeatureLevel::REFUSES_LATE_REPEATS {
-            self.outcomes_forgotten_upto = self.outcomes_forgotten_upto.max(forgotten_upto);
-        }
+        self.remember(command.id, command.fingerprint, &outcome);
         (outcome.map_err(|it| it.rejection), events)
+    }
+
+    /// Keeps a command's outcome for its retries.
+    pub(crate) fn remember(
+        &mut self,
+        id: CommandId,
+        fingerprint: u64,
+        outcome: &Result<Accepted, Refused>,
+    ) {
+        let forgotten_upto = self.outcomes.remember(id, fingerprint, self.now, outcome);
+        self.outcomes_forgotten_upto = self.outcomes_forgotten_upto.max(forgotten_upto);
     }
 
     /// Seals the events of one decision, and those that follow from the resulting state. `body` is
@@ -53,11 +58,8 @@ impl State {
         sealed: &mut Vec<SealedEvent>,
     ) {
         let first = sealed.len();
-        let earlier_users = legacy::EarlierUsers::before(self, &events);
         let effects = decide::tenure::Effects::of(self, body, &events);
         sealed.extend(events.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
-        let cleanup = earlier_users.cleanup(self);
-        sealed.extend(cleanup.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
         for (id, effects) in &effects {
             for follow in decide::tenure::FOLLOWERS {
                 let next = self.node(*id).map(|it| follow(self, it, effects)).unwrap_or_default();
@@ -99,19 +101,6 @@ impl State {
         decide::decide(self, command).map(drop)
     }
 
-    /// Records that the cluster continues from this state, restored from a backup. This is not a
-    /// command: it is applied to the state of a stopped cluster.
-    pub fn mark_restored(
-        &mut self,
-        restoration: RestorationId,
-        at: Timestamp,
-        actor: &str,
-    ) -> SealedEvent {
-        self.now = self.now.max(at);
-        let event = Event::ClusterRestored { restoration, from_revision: self.tip.revision };
-        self.seal(actor, CommandId::new(restoration.as_uuid()), Subject::Cluster, event)
-    }
-
     fn accepted(&self, events: &[SealedEvent]) -> Accepted {
         let subject = events.first().map(|event| &event.record.subject);
         // A subject's version is the sequence of its newest event.
@@ -133,39 +122,25 @@ impl State {
         spec: &RolloutSpec,
         nodes: &[NodeId],
         image_bytes: Option<u64>,
-    ) -> Result<RolloutPlan, Rejection> {
-        self.plan_rollout_with(spec, nodes, image_bytes, &Terms::default())
-    }
-
-    /// Like [`Self::plan_rollout`], for a rollout with terms.
-    ///
-    /// # Errors
-    /// If the request is invalid or names an unknown node.
-    pub fn plan_rollout_with(
-        &self,
-        spec: &RolloutSpec,
-        nodes: &[NodeId],
-        image_bytes: Option<u64>,
         terms: &Terms,
     ) -> Result<RolloutPlan, Rejection> {
         decide::rollout::plan(self, spec, nodes, image_bytes, terms)
     }
 
-    /// Records that this state comes from a backup, and holds all nodes. Raises the feature level
-    /// first, so that no version that would ignore the holds can run the cluster.
+    /// Records that this state comes from a backup, and holds all nodes. This is not a command: it
+    /// is applied to the state of a stopped cluster. `from_revision` is the backup's last, without the
+    /// event of a conversion.
     pub fn restore(
         &mut self,
         restoration: RestorationId,
+        from_revision: Revision,
         at: Timestamp,
         actor: &str,
-    ) -> Vec<SealedEvent> {
+    ) -> SealedEvent {
         self.now = self.now.max(at);
-        let to = FeatureLevel::BINDS_ORDERS;
-        let raised = (self.feature_level < to).then_some(Event::FeatureLevelRaised { to });
-        let restored = Event::ClusterRestored { restoration, from_revision: self.tip.revision };
+        let restored = Event::ClusterRestored { restoration, from_revision };
         let command = CommandId::new(restoration.as_uuid());
-        let events = raised.into_iter().chain([restored]);
-        events.map(|event| self.seal(actor, command, Subject::Cluster, event)).collect()
+        self.seal(actor, command, Subject::Cluster, restored)
     }
 
     /// Advances the rollouts that `events` affect, directly or through their nodes, until no

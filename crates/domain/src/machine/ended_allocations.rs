@@ -11,10 +11,8 @@
 use uuid::Version;
 
 use crate::machine::{Event, State, Subject};
-use crate::model::FeatureLevel;
 use crate::model::ids::AllocationId;
 
-// These bounds are part of the feature level.
 const BATCH_MIN: usize = 64;
 const BATCH_MAX: usize = 2000;
 const GENERATED_IDS_MAX: usize = 10_000;
@@ -22,8 +20,7 @@ const GENERATED_IDS_MAX: usize = 10_000;
 impl State {
     /// The event that follows a command which ends an allocation, if enough have ended before it.
     pub(crate) fn forgetting(&self, events: &[(Subject, Event)]) -> Option<(Subject, Event)> {
-        let is_due = self.feature_level >= FeatureLevel::FORGETS_ALLOCATIONS
-            && self.deleted_allocations.len() >= BATCH_MIN
+        let is_due =  self.deleted_allocations.len() >= BATCH_MIN
             && events.iter().any(|it| matches!(it.1, Event::AllocationDeleted {}))
             // It may use one of the ended ids again.
             && !events.iter().any(|it| matches!(it.0, Subject::Allocation(id) if self.deleted_allocations.contains_key(&id)));
@@ -62,7 +59,7 @@ mod tests {
     fn only_the_oldest_generated_ids_lose_their_sequence() {
         let generated = |time| Builder::from_unix_timestamp_millis(time, &[0; 10]).into_uuid();
         let ids = (0..=GENERATED_IDS_MAX as u64).map(generated).chain([Uuid::nil()]);
-        let mut state = State::initial();
+        let mut state = State::default();
         state.forget_allocations(&ids.map(|id| (id.into(), 2)).collect::<Vec<_>>());
         let versions = [generated(0), generated(1), Uuid::nil()]
             .map(|id| state.version_of(&Subject::Allocation(id.into())));

@@ -3,17 +3,17 @@
 mod apply;
 mod chain;
 mod command;
-mod command_level;
+
 pub(crate) mod decide;
 mod ended_allocations;
 mod event;
 mod evolve;
 
 mod indexes;
-mod legacy;
+
 mod operations;
 pub mod outcome;
-mod record;
+pub(crate) mod record;
 mod resources;
 pub mod ring;
 pub mod rules;

@@ -14,7 +14,7 @@ use crate::model::operation::{Ending, Operation, OperationEnd, OperationId, Oper
 use crate::model::tenure::{Item, Transfer};
 use crate::model::{Revision, Timestamp};
 
-/// The time for which an ended operation is kept. The bounds are part of the feature level.
+/// The time for which an ended operation is kept.
 const RETENTION: Duration = Duration::from_hours(7 * 24);
 /// The bound on ended operations, which keeps them below about 30 MB in a snapshot.
 const ENDED_MAX: usize = 100_000;
@@ -70,6 +70,13 @@ impl Operations {
         let mut changed: Vec<_> = started.filter(|it| it.end.is_none()).chain(ended).collect();
         changed.sort_by_key(|operation| operation.last_revision());
         changed
+    }
+
+    /// Takes the operation that started at this revision from its lessee.
+    pub(crate) fn hide_from_lessee(&mut self, revision: Revision) {
+        if let Some(operation) = self.all.get_mut(&revision) {
+            Arc::make_mut(operation).lessee.clear();
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -150,15 +157,11 @@ impl State {
         if let Event::OperationStarted { order } = &record.event
             && let Some(node) = self.node(id)
         {
-            // The errors of a deployment that continues an inherited one may describe that.
-            let is_hidden = !self.labels_writes()
-                && order.deployment.is_some()
-                && self.inherited(node).is_some();
             let operation = Operation {
                 order: (**order).clone(),
                 node: id,
                 actor: record.actor.clone(),
-                lessee: if is_hidden { String::new() } else { node.spec.lessee.clone() },
+                lessee: node.spec.lessee.clone(),
                 started_at: record.at,
                 revision: record.revision,
                 end: None,

@@ -8,7 +8,7 @@ use hashbrown::DefaultHashBuilder;
 use imbl::Vector;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::machine::{Command, Subject};
+use crate::machine::Subject;
 use crate::model::ids::CommandId;
 use crate::model::{Details, Refused, Rejection, Revision, Timestamp};
 
@@ -144,13 +144,14 @@ impl Outcomes {
     /// the time of the newest evicted one.
     pub(crate) fn remember(
         &mut self,
-        command: &Command,
+        command_id: CommandId,
+        fingerprint: u64,
         now: Timestamp,
         outcome: &Result<Accepted, Refused>,
     ) -> Option<Timestamp> {
         self.oldest_first.push_back(Remembered {
-            command_id: command.id,
-            fingerprint: command.fingerprint,
+            command_id,
+            fingerprint,
             at: now,
             outcome: outcome.clone().map_err(|it| Arc::new(it.rejection)),
             details: outcome.as_ref().err().and_then(|it| it.details.clone()),
@@ -165,7 +166,7 @@ impl Outcomes {
         }
         match self.places.get_mut() {
             Some(places) if !places.is_full() => {
-                places.push(command.id);
+                places.push(command_id);
                 places.forgotten += forgotten;
             }
             Some(_) | None => self.places = OnceLock::new(),
@@ -194,13 +195,9 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::machine::CommandBody;
-    use crate::model::FeatureLevel;
 
-    fn command(number: u64, at: Timestamp) -> Command {
-        let id = CommandId::new(Uuid::from_u128(number.into()));
-        let body = CommandBody::RaiseFeatureLevel { to: FeatureLevel(0) };
-        Command::new(id, String::new(), at, body)
+    fn id(number: u64) -> CommandId {
+        CommandId::new(Uuid::from_u128(number.into()))
     }
 
     fn accepted(revision: u64) -> Result<Accepted, Refused> {
@@ -216,11 +213,10 @@ mod tests {
             let mut now = Timestamp::default();
             for (step, (number, seconds, is_copied)) in (0..).zip(steps) {
                 now = now + Duration::from_secs(seconds);
-                let command = command(number, now);
                 let expected = model.get(&number).map(|(step, _)| accepted(*step));
-                prop_assert_eq!(&outcomes.first(command.id, 0), &expected);
+                prop_assert_eq!(&outcomes.first(id(number), 0), &expected);
                 if expected.is_none() {
-                    outcomes.remember(&command, now, &accepted(step));
+                    outcomes.remember(id(number), 0, now, &accepted(step));
                     model.insert(number, (step, now));
                     model.retain(|_, (_, at)| now.since(*at) <= RETENTION);
                 }
@@ -236,13 +232,12 @@ mod tests {
         let (mut outcomes, now) = (Outcomes::default(), Timestamp::default());
         let kept = OUTCOMES_MAX as u64;
         for number in 0..2 * kept {
-            let command = command(number, now);
-            assert_eq!(outcomes.first(command.id, 0), None);
-            outcomes.remember(&command, now, &accepted(number));
+            assert_eq!(outcomes.first(id(number), 0), None);
+            outcomes.remember(id(number), 0, now, &accepted(number));
         }
         for number in 0..2 * kept {
             let expected = (number >= kept).then(|| accepted(number));
-            assert_eq!(outcomes.first(command(number, now).id, 0), expected);
+            assert_eq!(outcomes.first(id(number), 0), expected);
         }
     }
 }

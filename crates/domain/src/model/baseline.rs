@@ -17,7 +17,6 @@ use crate::model::node::{FirmwareExpectation, FirmwareStep, RequestedStep};
 
 /// The result of comparing a machine with a baseline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Drift {
     /// At least one value differs.
     Different,
@@ -44,7 +43,6 @@ impl Drift {
 
 /// A value that is not known to be as the baseline names it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Difference {
     /// The component or setting.
     pub item: FirmwareItem,
@@ -68,7 +66,6 @@ impl fmt::Display for Difference {
 
 /// The values that a machine has after a runbook's steps.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct Baseline {
     /// `Null` stands for an image without a `version`.
     wanted: Vec<(FirmwareItem, Value)>,

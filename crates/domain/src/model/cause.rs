@@ -8,7 +8,6 @@ macro_rules! causes {
     ($($(#[doc = $meaning:literal])+ $variant:ident = $name:literal, $remedy:expr;)+) => {
         /// Why a well-formed request was refused, where its released reason does not tell.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-        #[non_exhaustive]
         pub enum Cause {
             $($(#[doc = $meaning])+ #[serde(rename = $name)] $variant,)+
         }
@@ -42,7 +41,7 @@ macro_rules! causes {
     };
 }
 
-// Outcomes store these, so a cause that `decide` gives needs a feature level.
+// Outcomes store these, so a cause that `decide` gives changes only with the feature level.
 causes! {
     /// The request needs a node without an allocation, and the node has one.
     ///
@@ -78,7 +77,7 @@ causes! {
     ///
     /// Remedy: preview the operation again.
     PreviewOutdated = "PREVIEW_OUTDATED", Some(Remedy::PreviewAgain);
-    /// The node is held since a restore.
+    /// The node is held since a restore, or since an upgrade after a crash.
     ///
     /// Remedy: have an operator release it, or choose another node.
     RestoreHold = "RESTORE_HOLD", Some(Remedy::ReleaseHold);

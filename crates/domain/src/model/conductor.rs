@@ -59,7 +59,6 @@ impl Conductor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum PublishTarget {
     /// The servers in `[nats]` of the conductor's configuration file.
     File,

@@ -1,6 +1,6 @@
 //! Selects disks of an inventory by hints.
 //!
-//! `is_same` and `find_in` are the rules of feature level 6, by which `decide` replays its logs.
+//! `is_same` and `find_in` compare inventories, for a preview that was made without a survey.
 //! Everything else recognizes disks by [`identity`](crate::model::survey::identity).
 
 use std::collections::BTreeMap;

@@ -15,7 +15,6 @@ use crate::model::{EventHash, Invalid, Revision, Timestamp};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "EraseLevel"))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Level {
     /// The data cannot be read through the drive's interface.
     Clear,
@@ -49,7 +48,6 @@ impl FromStr for Level {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "EraseOutcome"))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Outcome {
     /// The technique was applied.
     Erased,
@@ -79,7 +77,6 @@ impl Outcome {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Medium {
     /// The device name on the machine.
     pub device: String,
@@ -150,7 +147,6 @@ pub fn describe_failures(media: &[Medium]) -> Option<String> {
 /// The result of an erase step, as its conductor reports it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Erasure {
     /// The program and its version.
     pub tool: String,
@@ -163,7 +159,6 @@ pub struct Erasure {
 /// An erasure with its context, so that the event is self-contained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct EraseReport {
     /// The plan of the step.
     pub plan: PlanId,
@@ -189,7 +184,6 @@ pub struct EraseReport {
 
 /// A report and the position of its event in the hash chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ChainedReport {
     /// The report.
     pub report: Arc<EraseReport>,
@@ -205,7 +199,6 @@ pub struct ChainedReport {
 
 /// The settings of the step `erase_devices`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct ErasePolicy {
     /// The weakest level that is accepted.
     pub minimum_level: Option<Level>,

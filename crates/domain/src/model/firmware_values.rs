@@ -17,7 +17,6 @@ use crate::model::node::{Firmware, FirmwareComponent};
 
 /// A value of a machine's firmware.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum FirmwareItem {
     /// The version of the component with this name.
     Component(String),
@@ -103,7 +102,6 @@ impl Firmware {
 
 /// The recorded values of one machine.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct FirmwareValues<'a> {
     shared: &'a Values,
     own: &'a Values,

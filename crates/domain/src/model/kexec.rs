@@ -26,7 +26,6 @@ const CALL_SECONDS_MAX: u64 = 86_400;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum KexecPhase {
     /// The order or the node asks for it.
     Requested,

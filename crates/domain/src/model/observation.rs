@@ -2,17 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::Topic;
 use crate::model::erasure::Erasure;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::kexec::KexecPhase;
 use crate::model::node::{Disk, ImageChecksum, SeenBoot, SystemIdentity};
 use crate::model::survey::{Assignment, RootVolume, Survey};
-use crate::model::{FeatureLevel, Topic};
 
 /// An observation of a machine by a conductor or an agent lookup. The names are stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Observation {
     /// The identity that the BMC reports.
     BmcIdentity(SystemIdentity),
@@ -83,20 +82,6 @@ pub enum Observation {
     BootSeen(SeenBoot),
     /// The kexec of this deployment has reached a phase.
     Kexec(CommandId, KexecPhase),
-}
-
-impl Observation {
-    /// Whether it has a part that members below feature level 8 do not know.
-    pub(crate) fn needs_level_8(&self) -> bool {
-        if let Self::Surveyed { survey, .. } = self {
-            return !survey.listed.is_empty()
-                || survey.missing_count > 0
-                || !survey.removed_drives.is_empty();
-        }
-        matches!(self, Self::RootVolume(_) | Self::SystemChosen(_) | Self::BootSeen(_))
-            || matches!(self, Self::Kexec(..))
-            || matches!(self, Self::Warning(topic, _) if topic.feature_level() == FeatureLevel::COUNTS_DISKS)
-    }
 }
 
 /// The start of the note of a step that could not read its result back. The text is stored format.

@@ -18,7 +18,6 @@ pub type OperationId = CommandId;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum OperationKind {
     /// A provision verb.
     Provision(Verb),
@@ -64,7 +63,6 @@ impl fmt::Display for OperationKind {
 /// An accepted order. The events that follow it in its command have the deployment and the steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Order {
     /// The operation's id.
     pub id: OperationId,
@@ -96,7 +94,6 @@ pub struct Order {
 /// The project that has named the sources of an order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct SourceRights {
     /// The project.
     pub project: String,
@@ -112,7 +109,6 @@ pub struct SourceRights {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Ending {
     /// All of its work is done.
     Succeeded,
@@ -140,7 +136,6 @@ impl Ending {
 /// The result of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct OperationResult {
     /// The way in which it has ended.
     pub state: Ending,
@@ -163,7 +158,6 @@ impl OperationResult {
 
 /// The end of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct OperationEnd {
     /// The time of the end.
     pub at: Timestamp,
@@ -177,7 +171,6 @@ pub struct OperationEnd {
 
 /// An order, from its acceptance until some time after its end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Operation {
     /// The order.
     pub order: Order,

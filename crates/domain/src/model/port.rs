@@ -127,17 +127,6 @@ impl PortSpec {
             available_for_dynamic_portgroup: None,
         }
     }
-
-    /// Whether it sets a field that requires feature level 1.
-    pub(crate) fn is_detailed(&self) -> bool {
-        let plain = Self {
-            pxe_enabled: self.pxe_enabled,
-            physical_network: self.physical_network.clone(),
-            extra: self.extra.clone(),
-            ..Self::new(self.node, self.address)
-        };
-        *self != plain
-    }
 }
 
 /// A unique key of a port or port group.
@@ -276,25 +265,6 @@ pub enum PortChange {
 }
 
 impl PortChange {
-    /// Whether it changes a field that requires feature level 1.
-    pub(crate) const fn is_detailed(&self) -> bool {
-        match self {
-            Self::Address(..)
-            | Self::PxeEnabled(..)
-            | Self::PhysicalNetwork(..)
-            | Self::Extra(..)
-            | Self::ExtraKey(..) => false,
-            Self::Name(..)
-            | Self::Description(..)
-            | Self::Portgroup(..)
-            | Self::LocalLinkConnection(..)
-            | Self::IsSmartnic(..)
-            | Self::Vendor(..)
-            | Self::Category(..)
-            | Self::AvailableForDynamicPortgroup(..) => true,
-        }
-    }
-
     /// The changes that turn `from` into `to`.
     #[must_use]
     pub fn between(from: &PortSpec, to: PortSpec) -> Vec<Self> {

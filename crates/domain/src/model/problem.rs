@@ -4,7 +4,6 @@ use crate::model::{Invalid, Reason};
 
 /// A reason why work would fail.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Problem {
     /// The cause, for programs.
     pub reason: Reason,

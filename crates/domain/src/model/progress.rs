@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// A part of a step that is done, and that a conductor must not repeat after a takeover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Checkpoint {
     /// The checkpoint's name within the step, such as `restart`.
     pub name: String,
@@ -14,8 +13,8 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// The checkpoint that a step of controller RAID records before its first change. From feature
-    /// level 7, the system counts as intact until then.
+    /// The checkpoint that a step of controller RAID records before its first change. The
+    /// system counts as intact until then.
     pub const CHANGES_VOLUMES: &'static str = "changes_volumes";
 
     /// The checkpoint with which a step starts or restarts the machine.

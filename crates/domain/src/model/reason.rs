@@ -5,7 +5,6 @@ macro_rules! reasons {
         /// Why a step failed. Events store the name, which may come from a later version's agent
         /// or image cache.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Reason {
             $(#[doc = $meaning] $variant,)+
         }
@@ -138,9 +137,9 @@ reasons! {
     EraseIncomplete = "ERASE_INCOMPLETE",
         "`bessemer node erase-report` lists each medium. Repair or remove the failed ones, or \
          exclude them with properties.skip_block_devices, and clean the node again.";
-    /// The site's feature level is too low to record a boot setting change.
+    /// An earlier release could not record a boot setting change during an upgrade.
     FeatureLevelTooLow = "FEATURE_LEVEL_TOO_LOW",
-        "Upgrade all members, and deploy again.";
+        "Deploy again.";
     /// The agent cannot write an injected file to the deployed system.
     FileNotWritten = "FILE_NOT_WRITTEN",
         "Check the file's path and the partition's free space. The message ends with the cause.";

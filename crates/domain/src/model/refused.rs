@@ -11,7 +11,6 @@ const FAILURE_REASON: &str = "failure_reason";
 
 /// The cause of a refusal, with its values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Details {
     /// The cause.
     pub cause: Cause,
@@ -51,7 +50,6 @@ impl From<Reason> for Details {
 /// A refused command. The state is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{rejection}")]
-#[non_exhaustive]
 pub struct Refused {
     /// The released form.
     pub rejection: Rejection,

@@ -6,7 +6,6 @@ macro_rules! remedies {
     ($(#[doc = $meaning:literal] $variant:ident = $name:literal;)+) => {
         /// An action after which a refused request can succeed.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Remedy {
             $(#[doc = $meaning] $variant,)+
         }

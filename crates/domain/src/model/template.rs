@@ -128,15 +128,6 @@ impl TemplateSpec {
         check_template_steps("spec.steps", &self.steps, self.kind == TemplateKind::Runbook)
     }
 
-    /// Whether it uses anything that requires feature level 5.
-    pub(crate) fn is_extended(&self) -> bool {
-        self.public.is_some()
-            || self.defer_checks
-            || self.steps.iter().any(RequestedStep::is_extended)
-            || !self.orders.is_empty()
-            || self.name.as_str().parse::<Trait>().is_err()
-    }
-
     /// Whether users of a project may run it.
     #[must_use]
     pub fn is_usable_by(&self, project: &str) -> bool {

@@ -23,7 +23,6 @@ use crate::model::node::NodeSpec;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Party {
     /// A project, by its name.
     Project(String),
@@ -36,7 +35,6 @@ pub enum Party {
 /// The parties of a node at one time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Tenure {
     /// The lessee, or else the owner.
     pub tenant: Party,
@@ -47,13 +45,11 @@ pub struct Tenure {
 /// The tenures whose data an item holds, in sorted order.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Label(Arc<[Tenure]>);
 
 /// The labels that a deployment gets from the parts that it inherits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct InheritedLabels {
     /// The label of its request.
     pub request: Label,
@@ -65,7 +61,6 @@ pub struct InheritedLabels {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Item {
     /// A key of `instance_info`.
     InstanceInfo(String),
@@ -106,7 +101,6 @@ pub enum Item {
 /// The replacement of one tenure by another in the labels of some items.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Transfer {
     /// The tenure that gives the items.
     pub from: Tenure,

@@ -1,7 +1,7 @@
 //! The secrets in the URLs from which a machine fetches its files, and at which it reports.
 //!
 //! A conductor generates each secret before a plan's first step. No node or event that the API
-//! shows with masked secrets contains one. Work that started below feature level 6 has none, and
+//! shows with masked secrets contains one. Work that version 0.1.0 started has none, and
 //! keeps the URLs that its machine already has.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,6 @@ use crate::model::node::{DeployInterface, Deployment, Node, PlanKind, ProvisionS
 
 /// The use of a deployment's URL. Each has its own token, so that one reveals no other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Purpose {
     /// The kernel, ramdisk or ISO.
     BootMedia,
@@ -28,7 +27,6 @@ pub enum Purpose {
 /// The secrets of a node's URLs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct UrlSecrets {
     /// The secrets of the node's deployment and of one to which it can revert.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

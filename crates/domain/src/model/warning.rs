@@ -2,13 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::FeatureLevel;
-
 /// The topic of a warning. A node has at most one warning per topic. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Topic {
     /// The BMC reports another machine.
     Machine,
@@ -36,16 +33,4 @@ pub enum Topic {
     UnerasedDisks,
     /// The last survey lacks the system's disk.
     SystemDisk,
-}
-
-impl Topic {
-    /// The level from which a conductor can set such a warning.
-    #[must_use]
-    pub const fn feature_level(self) -> FeatureLevel {
-        if matches!(self, Self::UnerasedDisks | Self::SystemDisk) {
-            FeatureLevel::COUNTS_DISKS
-        } else {
-            FeatureLevel::SURVEYS_DISKS
-        }
-    }
 }

@@ -21,10 +21,7 @@ pub struct ConcurrencyLimits {
     pub cleans: usize,
 }
 
-impl ConcurrencyLimits {
-    /// No limits.
-    pub const UNBOUNDED: Self = Self { deploys: usize::MAX, cleans: usize::MAX };
-}
+impl ConcurrencyLimits {}
 
 /// The position of a waiting node in its queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

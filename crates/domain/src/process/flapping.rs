@@ -8,7 +8,6 @@ const STABLE_POLLS: u32 = 10;
 
 /// The recent polls of one BMC.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Flaps {
     /// One bit for each poll, set if it has found a new difference from the record.
     changes: u32,

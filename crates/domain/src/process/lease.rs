@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn expiry_affects_only_conductor_without_heartbeat() {
-        let (mut state, mut leases, start) = (State::initial(), Leases::default(), Instant::now());
+        let (mut state, mut leases, start) = (State::default(), Leases::default(), Instant::now());
         registered(&mut state, "a", 1);
         registered(&mut state, "b", 2);
         run_checks(&mut leases, &state, start, LEASE / 2);
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn renew_rejects_unregistered_conductor() {
-        let (mut state, mut leases, start) = (State::initial(), Leases::default(), Instant::now());
+        let (mut state, mut leases, start) = (State::default(), Leases::default(), Instant::now());
         registered(&mut state, "a", 1);
         assert!(!leases.renew(&state, &conductor("a"), incarnation(2), start));
         assert!(!leases.renew(&state, &conductor("b"), incarnation(1), start));
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn new_incarnation_gets_full_lease() {
-        let (mut state, mut leases, start) = (State::initial(), Leases::default(), Instant::now());
+        let (mut state, mut leases, start) = (State::default(), Leases::default(), Instant::now());
         registered(&mut state, "a", 1);
         run_checks(&mut leases, &state, start, LEASE * 3 / 4);
         registered(&mut state, "a", 2);
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn new_or_stalled_leader_restarts_all_leases() {
-        let (mut state, mut leases, start) = (State::initial(), Leases::default(), Instant::now());
+        let (mut state, mut leases, start) = (State::default(), Leases::default(), Instant::now());
         registered(&mut state, "a", 1);
         run_checks(&mut leases, &state, start, LEASE * 3 / 4);
         assert_eq!(leases.expired(false, &state, LEASE, start + LEASE), [], "not the leader");

@@ -242,7 +242,7 @@ mod tests {
         let mut state = State {
             conductors: conductors.iter().map(|id| ((*id).clone(), online(id))).collect(),
             deleted_nodes: (0..100).map(|n| (NodeId::new(Uuid::from_u128(n)), 1_u64)).collect(),
-            ..State::initial()
+            ..State::default()
         };
         state.rebuild_rings();
         state

@@ -14,7 +14,6 @@ use crate::queries::readiness::image;
 
 /// The reason for a boot.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub enum Purpose<'a> {
     /// A deployment's first boot, with its image if that was examined.
     Deployment(Option<&'a ImageBoot>),

@@ -17,7 +17,6 @@ pub const CHECKSUM: &str = "image checksum";
 
 /// The parts of a request that a system does not match.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct Comparison {
     /// The parts that differ.
     pub different: Vec<&'static str>,
@@ -29,7 +28,6 @@ pub struct Comparison {
 
 /// What to do with a system, given the deployment that is wanted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Verdict {
     /// It is that deployment.
     Matches,
@@ -43,7 +41,6 @@ pub enum Verdict {
 
 /// The differences for which a user wants a system overwritten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Policy {
     /// Only another source, as in Metal3.
     Source,
@@ -97,7 +94,6 @@ impl Policy {
 
 /// A request, with what is known about its image and about that of the system.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Request<'a> {
     /// The checked request, with the steps of today's deploy templates.
     pub spec: &'a DeploymentSpec,
@@ -133,10 +129,7 @@ pub fn compare(state: &State, node: &Node, request: Request<'_>) -> Option<Compa
     let is_same_source = same_source(wanted, &running.spec);
     note(SOURCE, (is_same_source || !is_undescribed).then_some(is_same_source));
     if is_same_source {
-        let images = request
-            .content
-            .image_for(state.feature_level(), node, wanted)
-            .zip(running.image.as_ref());
+        let images = request.content.image_for(node, wanted).zip(running.image.as_ref());
         let is_same = images.map(|(wanted, running)| wanted.has_same_content(running));
         let listed = state.storage(node.id).source_checksum(node, running.id);
         note(CHECKSUM, is_same.or_else(|| same_checksum(request, running, listed)));
@@ -206,7 +199,7 @@ fn same_hints(
     if wanted.root_device.is_empty() || wanted.root_device == running.root_device {
         return Some(true);
     }
-    let storage = state.current_storage(node);
+    let storage = state.storage(node.id);
     let root = storage.system.home().and_then(|it| it.disk());
     let hints = DiskHints::parse("", &wanted.root_device).ok();
     let is_on_root = root.zip(hints).is_some_and(|(disk, hints)| hints.selects(disk));
@@ -277,7 +270,7 @@ fn other_parts(
             spec.installation.clone(),
         )
     };
-    // Below feature level 8, a request was stored with its derived values.
+    // Versions up to 0.3.0 stored a request with its derived values.
     let derived = |spec: &DeploymentSpec| options(&spec.clone().with_derived_values());
     let has_same_options = options(wanted) == options(own) || derived(wanted) == derived(own);
     [

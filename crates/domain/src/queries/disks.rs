@@ -30,7 +30,7 @@ pub fn last_survey<'a>(state: &'a State, node: &Node) -> Cow<'a, Survey> {
 /// The node's disks, as agents have seen them.
 #[must_use]
 pub fn known(state: &State, node: &Node) -> KnownDisks {
-    let disks = &state.current_storage(node).disks;
+    let disks = &state.storage(node.id).disks;
     let survey = disks.survey.as_deref().cloned();
     let survey = survey.unwrap_or_else(|| last_survey(state, node).into_owned());
     let erasure = state.last_erasure(node.id).filter(|_| disks.is_erased);
@@ -185,7 +185,6 @@ pub fn system_disks(state: &State, node: &Node) -> Result<Vec<Hints>, Problem> {
 
 /// The disk that a deployment's image goes to, as far as the inventory can tell.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Destination {
     /// The disk that a rebuild keeps, or that the hints identify.
     Disk(Box<Disk>),

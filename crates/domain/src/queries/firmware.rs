@@ -11,7 +11,6 @@ use crate::model::template::Template;
 
 /// The result of comparing a node with a baseline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Comparison<'a> {
     /// The result.
     pub drift: Drift,
@@ -23,7 +22,6 @@ pub struct Comparison<'a> {
 
 /// The machines of one model.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct ModelFirmware<'a> {
     /// The number of nodes.
     pub node_count: usize,

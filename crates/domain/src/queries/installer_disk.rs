@@ -21,7 +21,7 @@ use crate::model::node::{
 };
 use crate::model::survey::identity::{id_hint, is_volume};
 use crate::model::survey::{Fate, Home, Source, Work, plan};
-use crate::model::{FeatureLevel, Invalid, Problem, Reason};
+use crate::model::{Invalid, Problem, Reason};
 
 const ID_HINTS: [&str; 3] = ["serial", "wwn", "wwn_with_extension"];
 
@@ -33,7 +33,6 @@ const SHORT_WWN_BYTES: usize = 18;
 
 /// The target of an installation.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct InstallerDisk {
     /// The path below `/dev`, or a shell pattern. `None` leaves the choice to the template.
     pub path: Option<String>,
@@ -45,7 +44,6 @@ pub struct InstallerDisk {
 
 /// The place in which an installer may take another disk, if the machine lacks the chosen one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Bay {
     /// The path below `/dev`.
     pub path: String,
@@ -68,9 +66,7 @@ pub fn installer_disk(
     if deployment.leaves_disks_to(template) {
         return if policy.protects_disks() { Err(at_risk()) } else { Ok(InstallerDisk::default()) };
     }
-    if node.pending_deployment().is_some()
-        && state.feature_level() >= FeatureLevel::PLANS_INSTALLATIONS
-    {
+    if node.pending_deployment().is_some() {
         return Ok(InstallerDisk { path: Some(UNDECIDED.to_owned()), ..InstallerDisk::default() });
     }
     let is_own = deployment.spec.installation.as_ref().is_some_and(|it| it.ks_template.is_some());

@@ -9,7 +9,6 @@ const INJECT_FILES: &str = "inject_files";
 
 /// The way in which a deployment starts its system.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Start {
     /// By kexec, unless the agent cannot load the kernel or the system stays silent.
     Kexec,
@@ -19,7 +18,6 @@ pub enum Start {
 
 /// A reason for a firmware boot that is known without the machine.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum FirmwareBoot {
     #[error("driver_info.kexec was set after the order, or before the cluster was upgraded")]
     NotRecorded,

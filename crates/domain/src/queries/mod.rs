@@ -12,7 +12,7 @@ pub mod kexec;
 pub mod lookup;
 pub mod mistakes;
 pub mod network;
-pub mod past;
+
 pub mod preview;
 pub mod readiness;
 pub mod rollout;

@@ -7,7 +7,7 @@ use super::disks::{self, Destination};
 use super::kexec::{self, Start};
 use super::readiness::image::check_size;
 use crate::machine::decide::rollout::runbook::{self, Runbooks};
-use crate::machine::decide::{decide, level_6_preview, network, rollout};
+use crate::machine::decide::{decide, network, rollout};
 use crate::machine::rules::expectation::{self, plans_of};
 use crate::machine::rules::previewed_work::digest as hash;
 use crate::machine::{Command, Event, State, Subject};
@@ -22,7 +22,7 @@ use crate::model::survey::{
     DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Relocation, Shortfall, Source, Survey,
     Work, plan,
 };
-use crate::model::{Cause, FeatureLevel, Invalid, Problem, Reason, Refused, Rejection, Topic};
+use crate::model::{Cause, Invalid, Problem, Reason, Refused, Rejection, Topic};
 
 /// The mark of [`without_fates`]. It is no hexadecimal digit.
 const UNVERIFIED: char = 'u';
@@ -32,7 +32,6 @@ const UNREAD_FILE: &str = ". No image cache has read the image file in time, so 
 
 /// What an order would do.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Preview {
     /// The node just after the order.
     pub node: Node,
@@ -159,11 +158,6 @@ fn of_events(
     let handover = after.warnings(node.id).get(&Topic::Handover);
     preview.notes.extend(handover.filter(|_| deploys).cloned());
     preview.judge_disks(&after, deployment, resets_root)?;
-    // Below level 7, `decide` compares the facts, and must get the same result in every version.
-    if state.feature_level() < FeatureLevel::COMPARES_VALUES {
-        preview.facts = level_6_preview::digests(state, before, &after, node)?;
-        return Ok(preview);
-    }
     let values = expectation::read(state, events, "")?;
     let content = preview.digest.as_ref().or(preview.source.as_ref());
     preview.facts = preview.digests(&values, deployment, content);
@@ -173,7 +167,7 @@ fn of_events(
     Ok(preview)
 }
 
-/// Binds `terms` to the `facts` of an earlier preview of `command`, from feature level 7. `decide`
+/// Binds `terms` to the `facts` of an earlier preview of `command`. `decide`
 /// then rejects the order if the facts have changed, or if the node changes before it is applied.
 pub fn bind(state: &State, command: &Command, facts: &str, terms: &mut Terms) {
     let mut refused = match confirm(state, command, facts) {
@@ -190,8 +184,7 @@ pub fn bind(state: &State, command: &Command, facts: &str, terms: &mut Terms) {
         );
         Invalid::new("node", "", reason)
     });
-    terms.preview_details =
-        refused.details.filter(|_| state.feature_level() >= FeatureLevel::RECORDS_CAUSES);
+    terms.preview_details = refused.details;
 }
 
 fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation, Refused> {
@@ -296,7 +289,7 @@ impl Preview {
                 planned.refusal.as_ref().is_some_and(|it| it.reason == Reason::NoRootDevice);
             self.would_fail &= !(resets_root && is_unknown);
             self.note_earlier_failures(state, &survey, &work);
-            self.bind_fates(state, &survey, &planned);
+            self.bind_fates(&survey, &planned);
         }
         for (surveyed, own) in survey.disks.iter().zip(planned.fates) {
             let is_hidden = surveyed.location == Location::Bmc && !own.fate.is_destructive();
@@ -389,10 +382,7 @@ impl Preview {
         }
     }
 
-    fn bind_fates(&mut self, state: &State, survey: &Survey, planned: &DiskPlan) {
-        if state.feature_level() < FeatureLevel::SURVEYS_DISKS {
-            return;
-        }
+    fn bind_fates(&mut self, survey: &Survey, planned: &DiskPlan) {
         let previewed = PreviewedDisks::new(survey, planned);
         let info = &self.node.spec.driver_info;
         let has_own_ramdisk =

@@ -7,7 +7,6 @@ use crate::model::selector::{Field, Selector};
 
 /// What an action can take from the owner of a node's allocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Impact {
     /// Nothing.
     None,

@@ -113,14 +113,6 @@ pub fn deltas(
             compare(&subject);
         }
     }
-    // The conversion to a higher level reads subjects that no share has, such as allocations.
-    if before.feature_level() != after.feature_level() {
-        for subject in after.nodes().map(|node| Subject::Node(node.id)) {
-            for index in followers.of(after, &subject) {
-                deltas[index].gained.push(subject.clone());
-            }
-        }
-    }
     for (event, subject) in subjects.iter().enumerate() {
         receivers[subject].iter().for_each(|index| deltas[*index].events.push(event));
     }

@@ -17,7 +17,6 @@ use crate::model::{Problem, Reason};
 
 /// The root device hints for ironic-python-agent, which reports no disks before it writes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct PythonAgentRoot {
     pub hints: Hints,
     /// The disk whose id, position or size they include. The agent writes that one, or none.

@@ -10,7 +10,7 @@ use bessemer_domain::model::node::{FieldChange, MachineHealth, NodeSpec};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::RolloutVerb;
 use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Timestamp};
+use bessemer_domain::{Command, CommandBody, Timestamp};
 use proptest::prelude::*;
 use serde_json::json;
 use uuid::Uuid;
@@ -26,7 +26,7 @@ fn node(number: usize) -> NodeId {
 
 /// One available node for each letter, which is its rack. Racks `a` and `b` are in room 1.
 fn fleet(racks: &str) -> World {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     for (number, rack) in racks.chars().enumerate() {
         let extra = json!({
             "rack": rack, "place": { "room": if rack < 'c' { 1.0 } else { 2.0 } },
@@ -185,9 +185,8 @@ fn refused_group_leaves_its_name_free() {
 fn shortage_of_a_project_counts_only_its_nodes() {
     let mut world = fleet("aaa");
     world.update(FieldChange::Owner("red".into())).unwrap();
-    let mut terms = Terms::default();
-    terms.own_nodes_only = true;
-    let body = request(&world, 2, "owner:red").with_terms(terms, FeatureLevel::SUPPORTED);
+    let terms = Terms { own_nodes_only: true, ..Terms::default() };
+    let body = request(&world, 2, "owner:red").with_terms(terms);
     assert_eq!(
         world.send(body).unwrap_err().to_string(),
         "condition `resource_class` leaves 1 of the 2 needed: a node must have the resource class \
@@ -248,7 +247,7 @@ fn expiry_spares_a_node_that_was_deployed_or_adopted() {
 fn expiry_spares_a_node_that_is_held_after_a_restore() {
     let mut world = fleet("a");
     allocate(&mut world, 1, "ttl:1");
-    world.state.restore(Uuid::nil().into(), now(&world), "test");
+    world.state.restore(Uuid::nil().into(), world.state.tip().revision, now(&world), "test");
     assert_eq!(expire(&mut world), 1);
 }
 

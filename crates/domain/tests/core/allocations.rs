@@ -84,7 +84,7 @@ fn allocation_takes_oldest_offer_and_delete_frees_the_node() {
     else {
         panic!("the allocation succeeded")
     };
-    assert!(why.starts_with("no node fits: 0 of resource class `gold`"), "{why}");
+    assert!(why.starts_with("no node fits: condition `unallocated` leaves 0"), "{why}");
     // Deleting a failed allocation frees no node.
     delete(&mut world, 3).unwrap();
     delete(&mut world, 1).unwrap();

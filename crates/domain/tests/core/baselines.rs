@@ -73,7 +73,7 @@ pub(crate) fn give_trait(world: &mut World, node: NodeId, name: &str) {
 
 fn upgraded_fleet(count: usize) -> (World, Vec<NodeId>) {
     let (world, nodes) = fleet(count);
-    (world.upgraded(), nodes)
+    (world, nodes)
 }
 
 fn drift(state: &State, node: NodeId) -> Option<Drift> {

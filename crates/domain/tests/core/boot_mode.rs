@@ -16,7 +16,7 @@ const SYSTEM: &str = "/redfish/v1/Systems/DGX";
 const MISREPORTED: SeenBoot = SeenBoot::new(Uefi, Some(Bios));
 
 pub(crate) fn scenario() -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.verb(ProvisionVerb::Manage).unwrap();
     world.settle();
     world.verb(ProvisionVerb::Provide).unwrap();

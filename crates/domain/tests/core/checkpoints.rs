@@ -19,7 +19,7 @@ fn record(world: &mut World, name: &str) -> Outcome {
 }
 
 pub(crate) fn scenario() -> World {
-    let mut world = World::deploying(deployment()).upgraded();
+    let mut world = World::deploying(deployment());
     world.begin(Step::Deploy);
     for name in ["restart", "sent", "restart"] {
         record(&mut world, name).unwrap();
@@ -36,14 +36,4 @@ fn checkpoints_survive_takeover_and_end_with_their_step() {
     assert_eq!(names, ["sent", "restart"]);
     world.begin(Step::WriteImage);
     assert_eq!(world.state.checkpoints(node_id()).unwrap(), []);
-}
-
-#[test]
-fn progress_of_a_step_that_started_before_the_upgrade_is_unknown() {
-    let mut world = World::deploying(deployment());
-    world.begin(Step::Deploy);
-    assert!(record(&mut world, "restart").is_err());
-    let mut world = world.upgraded();
-    world.report(StepReport::Started);
-    assert_eq!(world.state.checkpoints(node_id()), None);
 }

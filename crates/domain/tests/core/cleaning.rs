@@ -10,7 +10,7 @@ use crate::world::{World, deployment};
 
 /// The erase steps of the cleaning after an undeploy.
 fn erase_steps(devices: Option<u32>, metadata: Option<u32>, node_erases: bool) -> Vec<String> {
-    let mut world = World::active(deployment()).upgraded();
+    let mut world = World::active(deployment());
     let policy = CleaningPolicy {
         erase_devices_priority: devices,
         erase_devices_metadata_priority: metadata,
@@ -51,7 +51,7 @@ fn erasure_that_is_listed_before_a_deletion_runs_before_it() {
         ([DeleteVolumes, EraseDevices], [DeleteVolumes, EraseDevices], false),
         ([EraseDevices, EraseDevicesMetadata], [EraseDevicesMetadata, EraseDevices], true),
     ] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         world.verb(ProvisionVerb::Manage).unwrap();
         world.settle();
         let verb = ProvisionVerb::Clean(listed.to_vec());

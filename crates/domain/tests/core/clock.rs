@@ -5,7 +5,7 @@ use std::time::Duration;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{Step, StepStatus};
 use bessemer_domain::queries::effects::begun;
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Timestamp};
+use bessemer_domain::{Command, CommandBody, Timestamp};
 use uuid::Uuid;
 
 use crate::world::{World, deployment};
@@ -13,7 +13,7 @@ use crate::world::{World, deployment};
 const JUMP: Duration = Duration::from_hours(400 * 24);
 
 fn no_op(number: u128, at: Timestamp) -> Command {
-    let body = CommandBody::RaiseFeatureLevel { to: FeatureLevel(6) };
+    let body = CommandBody::ConfigureCleaning { policy: Default::default() };
     Command::new(CommandId::new(Uuid::from_u128(u128::MAX - number)), "test".to_owned(), at, body)
 }
 
@@ -32,16 +32,14 @@ fn true_time(world: &World) -> Timestamp {
 }
 
 pub(crate) fn scenario() -> World {
-    let mut world = ahead().upgraded();
+    let mut world = ahead();
     world.expect(CommandBody::CorrectClock {});
     world
 }
 
 #[test]
 fn step_has_its_usual_time_before_the_correction() {
-    let mut world = ahead();
-    let rejection = world.send(CommandBody::CorrectClock {}).unwrap_err();
-    assert!(rejection.to_string().contains("needs feature level 7"), "{rejection}");
+    let world = ahead();
     let left = |now| begun(world.node(), now).unwrap().left;
     assert_eq!(left(true_time(&world)), left(world.state.now()));
 }

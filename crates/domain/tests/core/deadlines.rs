@@ -20,7 +20,7 @@ fn left(world: &World) -> Duration {
 }
 
 pub(crate) fn scenario() -> World {
-    let mut world = World::deploying(deployment()).upgraded();
+    let mut world = World::deploying(deployment());
     world.begin(Step::Deploy);
     ask_for(&mut world, 7200);
     ask_for(&mut world, 60);

@@ -2,7 +2,7 @@
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::erasure::{Erasure, Level, Medium, Outcome};
-use bessemer_domain::model::node::{FieldChange, RequestedStep, Step};
+use bessemer_domain::model::node::{FieldChange, Step};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::{CommandBody, State};
 use serde_json::json;
@@ -18,7 +18,7 @@ fn observe(world: &mut World, observation: Observation) {
 }
 
 pub(crate) fn scenario() -> World {
-    let mut world = World::active(deployment()).upgraded();
+    let mut world = World::active(deployment());
     let steps = [
         requested("reboot", 90),
         requested("erase_devices_metadata", 80),
@@ -36,8 +36,10 @@ pub(crate) fn scenario() -> World {
     world.verb(ProvisionVerb::Undeploy).unwrap();
     world.begin(Step::EraseDevices);
     let plan = world.node().plan.as_ref().unwrap().id;
-    let mut erasure = Erasure::default();
-    erasure.media = vec![Medium::of(&inventory(1 << 30).disks[0]).with(Outcome::Erased, "")];
+    let mut erasure = Erasure {
+        media: vec![Medium::of(&inventory(1 << 30).disks[0]).with(Outcome::Erased, "")],
+        ..Erasure::default()
+    };
     erasure.media[0].level = Some(Level::Clear);
     // A conductor that takes over repeats these observations.
     for _ in 0..2 {
@@ -86,16 +88,4 @@ fn full_report_is_recorded_once_and_kept_in_snapshot() {
     assert_eq!(snapshot.step_notes(node_id()).len(), 1);
     world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
     assert!(world.state.last_erasure(node_id()).unwrap().is_outdated);
-}
-
-#[test]
-fn expected_firmware_version_requires_feature_level_upgrade() {
-    let args = json!({"settings": [{"component": "bios", "url": "http://a/b", "version": "2"}]});
-    let step = RequestedStep {
-        args: args.as_object().unwrap().clone(),
-        ..requested("firmware.update", 50)
-    };
-    let mut world = World::active(deployment());
-    assert!(world.verb(ProvisionVerb::Service(vec![step.clone()])).is_err());
-    world.upgraded().verb(ProvisionVerb::Service(vec![step])).unwrap();
 }

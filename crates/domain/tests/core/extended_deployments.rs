@@ -3,9 +3,9 @@
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     BootcOptions, ConfigDrive, ConfigDriveFile, DeploymentSpec, ImageDownloadSource, ImageInput,
-    ImageSpec, JsonMap, KernelAndRamdisk, RequestedStep, RootFilesystem, Step,
+    ImageSpec, JsonMap, RequestedStep, RootFilesystem, Step,
 };
-use bessemer_domain::{CommandBody, FeatureLevel, Outcome};
+use bessemer_domain::{CommandBody, Outcome};
 
 use crate::world::{World, bootc, custom_agent, deployment, node_id, ramdisk, requested};
 
@@ -56,35 +56,8 @@ fn extend(world: &mut World, steps: Vec<RequestedStep>) -> Outcome {
 }
 
 #[test]
-fn new_fields_require_level_5() {
-    let level = |spec| {
-        CommandBody::Provision { node: node_id(), expected_version: None, verb: deploy(spec) }
-            .feature_level()
-    };
-    for spec in extended() {
-        assert_eq!(level(spec), FeatureLevel(5));
-    }
-    assert_eq!(level(deployment()), FeatureLevel(0));
-}
-
-#[test]
-fn relaxed_rules_apply_only_from_level_5() {
-    let boot = KernelAndRamdisk {
-        kernel: "http://a/k".into(),
-        ramdisk: "http://a/r".into(),
-        arguments: Default::default(),
-    };
-    for spec in
-        [without_steps(), DeploymentSpec { boot_iso: None, network_boot: Some(boot), ..ramdisk() }]
-    {
-        assert!(World::available().verb(deploy(spec.clone())).is_err());
-        assert!(World::available().upgraded().verb(deploy(spec)).is_ok());
-    }
-}
-
-#[test]
 fn extend_plan_inserts_steps_by_priority_once() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.verb(deploy(without_steps())).unwrap();
     world.begin(Step::Deploy);
     assert!(extend(&mut world, vec![requested("too_early", 100)]).is_err());
@@ -104,7 +77,6 @@ fn extend_plan_inserts_steps_by_priority_once() {
 /// The frozen scenario with these deployments and the site's erase priorities.
 pub(crate) fn scenario() -> World {
     let mut world = World::available();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(5) });
     let policy = bessemer_domain::model::cleaning::CleaningPolicy {
         erase_devices_priority: Some(20),
         erase_devices_metadata_priority: Some(10),
@@ -127,7 +99,7 @@ pub(crate) fn scenario() -> World {
 pub(crate) fn reported_boot() -> World {
     use bessemer_domain::model::node::{DeploymentSpec, Step, StepReport, StepResult};
 
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     let spec = DeploymentSpec { boot_timeout_seconds: Some(600), ..crate::world::deployment() };
     world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
     let (node, deployment) = (world.node().id, world.node().deployment.as_ref().unwrap().id);
@@ -154,22 +126,15 @@ fn only_the_first_report_after_the_boot_counts() {
 
 #[test]
 fn system_that_does_not_report_stays_on() {
-    use bessemer_domain::FeatureLevel;
     use bessemer_domain::model::node::{DeploymentSpec, ProvisionState, Step};
 
-    let cases = [
-        (FeatureLevel::SUPPORTED, Step::WaitForBoot(600), false),
-        (FeatureLevel::SUPPORTED, Step::BootInstance, true),
-        (FeatureLevel(7), Step::WaitForBoot(600), true),
-    ];
-    for (to, step, is_powered_off) in cases {
+    for (step, is_powered_off) in [(Step::WaitForBoot(600), false), (Step::BootInstance, true)] {
         let mut world = World::available();
-        world.expect(CommandBody::RaiseFeatureLevel { to });
         let spec = DeploymentSpec { boot_timeout_seconds: Some(600), ..crate::world::deployment() };
         world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
         world.begin(step);
         crate::standby::fail(&mut world);
         assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);
-        assert_eq!(world.node().power.request.is_some(), is_powered_off, "{to}");
+        assert_eq!(world.node().power.request.is_some(), is_powered_off);
     }
 }

@@ -161,7 +161,7 @@ fn only_a_verified_update_counts_as_flashed() {
             "not verified".into()
         };
         let observation = Box::new(Observation::StepNote { plan: plan.id, index, note });
-        world = world.upgraded();
+
         world.expect(CommandBody::Observe {
             node: node_id(),
             epoch: world.node().epoch(),

@@ -1,63 +1,55 @@
-//! Stored data stays readable and keeps its meaning: the commands of a log, their events, and the
-//! state.
+//! The frozen events and snapshots of the scenarios stay readable, and the events keep their bytes.
 //!
-//! During an upgrade, members of two versions apply the same log, and a new version replays the log
-//! of an old one. The same commands must therefore produce the same events, byte for byte. A new
-//! kind of command or event gets its own scenario and directory. This command writes the files of
-//! scenario `NAME`, and refuses to replace existing ones:
+//! A new kind of event gets its own scenario and directory. This command writes the files of scenario
+//! `NAME`, and refuses to replace existing ones:
 //!
-//! `BESSEMER_FREEZE=NAME cargo test --test core frozen_commands`
+//! `BESSEMER_FREEZE=NAME cargo test --test core frozen_events`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bessemer_domain::{Command, EventRecord, SealedEvent, State};
+use bessemer_domain::migrate::Reader;
+use bessemer_domain::{EventRecord, State};
 use serde_json::json;
 
 use crate::scenarios::SCENARIOS;
 use crate::world::World;
 
-/// Event kinds that occur only with a restore, which no command can cause. `occupants` tests the
-/// serialized form of the two node events.
-const NOT_BY_COMMAND: [&str; 3] =
-    ["cluster.restored", "node.hold_released", "node.vacancy_confirmed"];
+/// Event kinds that occur only with a restore or a conversion, which no command can cause.
+/// `occupants` and `conversion` test the serialized form of the node events.
+const NOT_BY_COMMAND: [&str; 4] =
+    ["cluster.restored", "node.held", "node.hold_released", "node.vacancy_confirmed"];
 
-/// The scenarios that were frozen at feature level 7 before it had operations. No release has that
-/// form of the level.
-const BEFORE_OPERATIONS: [&str; 3] = ["previews", "refused_previews", "surveys"];
+/// These were frozen at feature level 7 before it had operations. No release has that form of it.
+const OF_NO_RELEASE: [&str; 3] = ["previews", "refused_previews", "surveys"];
 
-/// The events without those of operations, and without the positions that those shift.
-fn without_operations<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<serde_json::Value> {
-    let records = lines.map(|line| EventRecord::decode(line.as_bytes()).unwrap());
-    let others = records.filter(|it| !it.event.name().starts_with("node.operation_"));
-    others.map(|it| json!([it.subject, it.at, it.actor, it.command_id, it.event])).collect()
+fn frozen_state(scenario: &str) -> State {
+    Reader::decode(read(scenario, "state.json").as_bytes()).unwrap().into_state()
 }
 
-fn assert_events_give_frozen_state(scenario: &str) {
-    let mut state = State::initial();
-    for line in read(scenario, "events.jsonl").lines() {
-        let bytes = line.as_bytes().to_vec();
-        let record = EventRecord::decode(&bytes).unwrap();
-        let hash = state.tip().hash.chain(&bytes);
-        state.evolve(&SealedEvent { record, bytes, hash });
+#[test]
+fn frozen_events_keep_their_bytes_and_give_the_frozen_state() {
+    for (name, scenario) in SCENARIOS {
+        if std::env::var_os("BESSEMER_FREEZE").is_some_and(|wanted| wanted == name) {
+            freeze(&file(name, ""), &scenario()).expect("only a new scenario can be frozen");
+        }
+        let mut reader = Reader::default();
+        for line in read(name, "events.jsonl").lines() {
+            let record = EventRecord::decode(line.as_bytes()).unwrap();
+            assert_eq!(String::from_utf8(record.encode()).unwrap(), line);
+            reader.fold(&record, reader.tip().hash.chain(line.as_bytes()));
+        }
+        let [folded, frozen] = [reader.into_state(), frozen_state(name)].map(|state| {
+            let mut state = json!(state);
+            // Commands set the first three, also rejected ones. Earlier releases lack the last.
+            for field in ["outcomes", "outcomes_forgotten_upto", "now", "converted_at"] {
+                state[field].take();
+            }
+            state
+        });
+        assert!(folded == frozen || OF_NO_RELEASE.contains(&name), "{name}");
     }
-    let frozen = serde_json::from_str(&read(scenario, "state.json")).unwrap();
-    let [given, frozen] = [json!(state), frozen].map(|mut state: serde_json::Value| {
-        // Commands set these, also rejected ones that have no events.
-        for field in ["outcomes", "outcomes_forgotten_upto", "now"] {
-            state[field].take();
-        }
-        // Level 7 now records a stop by `node.system_interrupted`, which these events lack.
-        for (_, facts) in
-            state.get_mut("facts").into_iter().flat_map(|it| it.as_object_mut().unwrap())
-        {
-            facts.as_object_mut().unwrap().remove("interruption");
-            facts.pointer_mut("/previous/was_stopped").map(serde_json::Value::take);
-        }
-        state
-    });
-    assert_eq!(given, frozen, "{scenario}");
 }
 
 fn file(scenario: &str, name: &str) -> PathBuf {
@@ -89,46 +81,6 @@ fn freeze_refuses_to_replace_frozen_files() {
 }
 
 #[test]
-fn frozen_commands_give_the_frozen_events_and_state() {
-    for (name, scenario) in SCENARIOS {
-        if std::env::var_os("BESSEMER_FREEZE").is_some_and(|wanted| wanted == name) {
-            freeze(&file(name, ""), &scenario()).expect("only a new scenario can be frozen");
-        }
-        let mut state = State::initial();
-        let mut events = Vec::new();
-        for line in read(name, "commands.jsonl").lines() {
-            let command: Command = serde_json::from_str(line).unwrap();
-            let (_, sealed) = state.apply(&command);
-            events.extend(sealed.into_iter().map(|event| String::from_utf8(event.bytes).unwrap()));
-        }
-        let frozen = read(name, "events.jsonl");
-        if BEFORE_OPERATIONS.contains(&name) {
-            let given = without_operations(events.iter().map(String::as_str));
-            assert_eq!(given, without_operations(frozen.lines()));
-            assert_events_give_frozen_state(name);
-            continue;
-        }
-        for (given, frozen) in events.iter().zip(frozen.lines()) {
-            assert_eq!(given, frozen);
-        }
-        assert_eq!(events.len(), frozen.lines().count());
-        assert_eq!(serde_json::to_string(&state).unwrap(), read(name, "state.json"));
-    }
-}
-
-#[test]
-fn frozen_events_and_state_round_trip() {
-    for (name, _) in SCENARIOS {
-        for line in read(name, "events.jsonl").lines() {
-            let record = EventRecord::decode(line.as_bytes()).unwrap();
-            assert_eq!(String::from_utf8(record.encode()).unwrap(), line);
-        }
-        let state: State = serde_json::from_str(&read(name, "state.json")).unwrap();
-        assert_eq!(serde_json::to_string(&state).unwrap(), read(name, "state.json"));
-    }
-}
-
-#[test]
 fn provision_state_counts_are_correct_after_each_event_and_snapshot() {
     let check = |state: &State| {
         let mut counted = BTreeMap::new();
@@ -136,12 +88,12 @@ fn provision_state_counts_are_correct_after_each_event_and_snapshot() {
         assert_eq!(state.provision_states().collect::<BTreeMap<_, u64>>(), counted);
     };
     for (name, scenario) in SCENARIOS {
-        let mut state = State::initial();
+        let mut state = State::default();
         for event in &scenario().history {
             state.evolve(event);
             check(&state);
         }
-        check(&serde_json::from_str(&read(name, "state.json")).unwrap());
+        check(&frozen_state(name));
     }
 }
 

@@ -18,7 +18,7 @@ fn grant(world: &mut World, key: &str, value: &str) -> Outcome {
 }
 
 fn leased() -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.update(FieldChange::Owner("site".to_owned())).unwrap();
     world.update(FieldChange::Lessee("red".to_owned())).unwrap();
     world
@@ -124,7 +124,7 @@ fn only_a_deploy_ramdisk_that_the_owner_has_chosen_ends_with_the_ownership() {
         let key = "deploy_iso".to_owned();
         let changes = vec![FieldChange::DriverInfoKey(key.clone(), Some("http://site/a".into()))];
         let body = CommandBody::UpdateNode { node: world.subject, expected_version: None, changes };
-        world.expect(body.for_project(project, world.state.feature_level()));
+        world.expect(body.for_project(project));
         assert_eq!(world.state.warnings(world.subject).is_empty(), is_kept);
         world.update(FieldChange::Owner("blue".to_owned())).unwrap();
         assert_eq!(world.node().spec.driver_info.contains_key(&key), is_kept);
@@ -152,7 +152,7 @@ fn malformed_grant_is_refused_by_name() {
 fn sources_keep_their_project_until_an_operator_names_others() {
     let mut world = leased();
     let body = order(&world, ProvisionVerb::Deploy(Box::new(deployment())));
-    world.expect(body.for_project(Some("red"), world.state.feature_level()));
+    world.expect(body.for_project(Some("red")));
     let mut other = deployment();
     other.image.as_mut().unwrap().source = "http://images/other.qcow2".to_owned();
     for (spec, expected) in [(None, Some("red")), (Some(Box::new(other)), None)] {
@@ -165,11 +165,11 @@ fn sources_keep_their_project_until_an_operator_names_others() {
 
 #[test]
 fn projects_rebuild_leaves_an_operators_sources_to_the_operator() {
-    let mut world = World::active(deployment()).upgraded();
+    let mut world = World::active(deployment());
     world.update(FieldChange::Owner("red".to_owned())).unwrap();
     for project in [Some("red"), None] {
         let body = order(&world, ProvisionVerb::Rebuild(None));
-        world.expect(body.for_project(project, world.state.feature_level()));
+        world.expect(body.for_project(project));
         assert_eq!(world.state.project_of_sources(world.node()), project);
         world.settle();
     }

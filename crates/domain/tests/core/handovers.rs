@@ -10,7 +10,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::queries::access::View;
-use bessemer_domain::{CommandBody, FeatureLevel, Subject};
+use bessemer_domain::{CommandBody, Subject};
 use uuid::Uuid;
 
 use crate::standby::deploy;
@@ -26,7 +26,7 @@ fn describe(world: &mut World) {
 }
 
 fn deploying_for(project: &str) -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     lease(&mut world, project);
     describe(&mut world);
     deploy(&mut world, deployment());
@@ -44,10 +44,9 @@ fn allocation_by_blue(number: u128) -> CommandBody {
         owner: "blue".to_owned(),
         ..Default::default()
     };
-    let mut terms = Terms::default();
-    terms.own_nodes_only = true;
+    let terms = Terms { own_nodes_only: true, ..Terms::default() };
     let body = CommandBody::CreateAllocation { allocation, spec: Box::new(spec), node: None };
-    body.with_terms(terms, FeatureLevel::SUPPORTED)
+    body.with_terms(terms)
 }
 
 pub(crate) fn allocate(world: &mut World, number: u128) -> bool {
@@ -56,7 +55,7 @@ pub(crate) fn allocate(world: &mut World, number: u128) -> bool {
 }
 
 pub(crate) fn scenario() -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
     lease(&mut world, "red");
     describe(&mut world);
@@ -112,7 +111,7 @@ pub(crate) fn with_key(key: &str, user_data: Option<&str>) -> DeploymentSpec {
 #[test]
 fn rebuild_belongs_to_new_lessee_only_if_config_drive_is_reset() {
     for resets in [true, false] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         lease(&mut world, "red");
         deploy(&mut world, with_key("red", Some("cmVk")));
         world.settle();
@@ -122,7 +121,7 @@ fn rebuild_belongs_to_new_lessee_only_if_config_drive_is_reset() {
         let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
         let mut terms = Terms::default();
         terms.reset.extend(resets.then_some(Part::ConfigDrive));
-        world.expect(body.with_terms(terms, FeatureLevel::SUPPORTED));
+        world.expect(body.with_terms(terms));
         world.settle();
         assert_eq!(world.state.inherited(world.node()).is_none(), resets);
         let warning = &world.state.warnings(world.subject)[&Topic::Handover];
@@ -162,7 +161,7 @@ fn later_failure_of_an_earlier_tenants_plan_is_hidden() {
 
 #[test]
 fn instance_info_ends_with_its_lease_and_may_be_prepared_for_the_first() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     describe(&mut world);
     lease(&mut world, "red");
     assert!(shows_the_image(&world));
@@ -172,7 +171,7 @@ fn instance_info_ends_with_its_lease_and_may_be_prepared_for_the_first() {
 
 #[test]
 fn project_allocates_neither_an_unowned_node_nor_one_that_it_has_leased_out() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
     assert!(!allocate(&mut world, 1));
     world.update(FieldChange::Owner("blue".to_owned())).unwrap();
@@ -184,7 +183,7 @@ fn project_allocates_neither_an_unowned_node_nor_one_that_it_has_leased_out() {
 
 #[test]
 fn allocation_of_an_unused_node_ends_with_its_lease() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
     lease(&mut world, "blue");
     assert!(allocate(&mut world, 1));
@@ -194,7 +193,7 @@ fn allocation_of_an_unused_node_ends_with_its_lease() {
 
 #[test]
 fn allocation_of_an_unused_node_ends_with_its_ownership() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
     world.update(FieldChange::Owner("blue".to_owned())).unwrap();
     assert!(allocate(&mut world, 1));
@@ -205,7 +204,7 @@ fn allocation_of_an_unused_node_ends_with_its_ownership() {
 #[test]
 fn failed_allocation_replaces_the_projects_oldest_at_the_limit() {
     let id = |number| AllocationId::new(Uuid::from_u128(number));
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     let spec = AllocationSpec {
         resource_class: "gold".to_owned(),
         owner: "red".to_owned(),
@@ -221,18 +220,9 @@ fn failed_allocation_replaces_the_projects_oldest_at_the_limit() {
     assert_eq!(kept, (0..100).chain([200]).collect::<Vec<_>>());
 }
 
-#[test]
-fn failed_allocation_is_refused_at_the_limit_at_level_7() {
-    let mut world = World::new();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(7) });
-    (0..100).for_each(|number| assert!(!allocate(&mut world, number)));
-    let error = world.send(allocation_by_blue(100)).unwrap_err().to_string();
-    assert!(error.contains("100 failed allocations"), "{error}");
-}
-
 /// A node that `blue` has leased, allocated and prepared for a deployment.
 fn prepared_by_blue() -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
     lease(&mut world, "blue");
     assert!(allocate(&mut world, 1));
@@ -251,7 +241,7 @@ fn rebuild_with_new_drive(world: &mut World) {
     let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
     let mut terms = Terms::default();
     terms.reset.insert(Part::ConfigDrive);
-    world.expect(body.with_terms(terms, FeatureLevel::SUPPORTED));
+    world.expect(body.with_terms(terms));
 }
 
 #[track_caller]
@@ -339,7 +329,7 @@ fn first_owner_does_not_see_the_time_of_an_earlier_lessee() {
 
 #[test]
 fn time_with_an_earlier_owners_system_stays_hidden_after_the_undeploy() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.update(FieldChange::Owner("red".to_owned())).unwrap();
     deploy(&mut world, deployment());
     world.settle();
@@ -356,7 +346,7 @@ fn time_with_an_earlier_owners_system_stays_hidden_after_the_undeploy() {
 #[test]
 fn allocation_of_an_unowned_node_ends_when_another_project_gets_it() {
     for (owner, is_kept) in [("blue", true), ("red", false)] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
         world.expect(allocation_by_blue(1).order().clone());
         assert!(world.node().allocation.is_some());
@@ -486,7 +476,7 @@ fn lessee_waits_for_a_cleaning_that_was_ordered_before_its_lease() {
     let mut undeploying = deploying_for("");
     undeploying.settle();
     undeploying.verb(ProvisionVerb::Undeploy).unwrap();
-    let mut owned = World::available().upgraded();
+    let mut owned = World::available();
     owned.update(FieldChange::Owner("site".to_owned())).unwrap();
     owned.verb(ProvisionVerb::Manage).unwrap();
     owned.verb(ProvisionVerb::Provide).unwrap();
@@ -503,7 +493,7 @@ fn lessee_waits_for_a_cleaning_that_was_ordered_before_its_lease() {
 fn returning_project_gets_no_disk_name_or_data_that_was_set_for_another() {
     for project in [FieldChange::Lessee, FieldChange::Owner] {
         for holder in ["", "red"] {
-            let mut world = World::available().upgraded();
+            let mut world = World::available();
             world.update(project("blue".into())).unwrap();
             describe(&mut world);
             deploy(&mut world, deployment());

@@ -21,7 +21,7 @@ fn reboot(id: u64) -> SiteCommand {
 
 /// Two hosts exchange their addresses, and the first is prepared for a reboot.
 pub(crate) fn scenario() -> World {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     for id in [1, 2] {
         let report = SiteCommand::ReportHost {
             id: u64::from(id),

@@ -28,8 +28,7 @@ fn record(world: &mut World, id: &str, algorithm: &str, digest: &str) {
 
 /// A rollout of two nodes, of which the first is active without a digest.
 fn rollout() -> (World, Vec<NodeId>) {
-    let (world, nodes) = rollouts::fleet(2);
-    let mut world = world.upgraded();
+    let (mut world, nodes) = rollouts::fleet(2);
     let spec = RolloutSpec { deployment: deployment(), ..rollouts::spec(1, 1, 0) };
     rollouts::create(&mut world, 1, &spec, &nodes).unwrap();
     prepare(&mut world, nodes[0], pending("11"));

@@ -2,12 +2,10 @@
 //! may use.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, InstallerStatus, Inventory, ProvisionState, Step, StepReport,
-};
+use bessemer_domain::model::node::{InstallerStatus, ProvisionState, Step, StepReport};
 use bessemer_domain::{CommandBody, Outcome, Rejection};
 
-use crate::world::{World, anaconda, inventory, ipmi_node_id};
+use crate::world::{World, anaconda, ipmi_node_id};
 
 fn report_status(world: &mut World, token: &str, status: InstallerStatus) -> Outcome {
     let (token_digest, message) = (token.to_owned(), format!("{status:?}"));
@@ -65,46 +63,4 @@ fn kickstart_failure_does_not_power_off() {
     world.report(StepReport::Failed { reason, message });
     assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);
     assert_eq!(world.node().power.request, None);
-}
-
-#[test]
-fn older_levels_require_root_device_with_several_disks() {
-    let mut world = World::with_ipmi();
-    let mut disks = inventory(100 << 30).disks;
-    disks.push(bessemer_domain::model::node::Disk {
-        name: "/dev/sdb".to_owned(),
-        ..disks[0].clone()
-    });
-    let inventory = Inventory { disks, ..Inventory::default() };
-    world.verb(ProvisionVerb::Manage).unwrap();
-    world.verb(ProvisionVerb::Inspect).unwrap();
-    world.begin(Step::PrepareInspection);
-    let result = bessemer_domain::model::node::StepResult::Agent(inventory);
-    world.report(StepReport::Completed(Box::new(result)));
-    world.settle();
-    world.verb(ProvisionVerb::Provide).unwrap();
-    let refused = world.verb(ProvisionVerb::Deploy(Box::new(anaconda()))).unwrap_err();
-    let Rejection::Invalid(invalid) = refused else { panic!("{refused}") };
-    assert_eq!(invalid.field, "deployment.root_device");
-    assert!(invalid.reason.contains("/dev/sda, /dev/sdb"), "{invalid}");
-    let mut spec = anaconda();
-    spec.root_device = [("name".to_owned(), "/dev/sdb".to_owned())].into();
-    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
-}
-
-#[test]
-fn older_levels_check_an_installers_hints_in_the_released_order() {
-    let refused_field = |change: fn(&mut DeploymentSpec)| {
-        let mut spec = anaconda();
-        spec.root_device = [("serial".to_owned(), "A".to_owned())].into();
-        change(&mut spec);
-        let refused = World::with_ipmi().verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap_err();
-        let Rejection::Invalid(invalid) = refused else { panic!("{refused}") };
-        invalid.field
-    };
-    assert_eq!(refused_field(|_| {}), "deployment.root_device.serial");
-    let direct = refused_field(|it| it.deploy_interface = DeployInterface::Direct);
-    assert_eq!(direct, "deployment.image");
-    let with_iso = refused_field(|it| it.boot_iso = Some("http://images/live.iso".to_owned()));
-    assert_eq!(with_iso, "deployment.boot_iso");
 }

@@ -43,6 +43,9 @@ fn abort_powers_off_only_a_touched_machine() {
         if let Some(step) = step.clone() {
             world.begin(step);
         }
+        if is_touched {
+            world.interrupt();
+        }
         world.verb(ProvisionVerb::Abort).unwrap();
         assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);
         let request = world.node().power.request.as_ref().map(|request| request.target);
@@ -74,6 +77,7 @@ fn pending_power_off_survives_rebuild_and_abort() {
     let mut world = World::active(deployment());
     world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     world.begin(Step::Deploy);
+    world.interrupt();
     for _ in 0..2 {
         world.verb(ProvisionVerb::Abort).unwrap();
         let request = world.node().power.request.as_ref().map(|request| request.target);

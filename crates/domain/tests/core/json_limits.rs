@@ -16,7 +16,7 @@ fn property(key: &str, value: Option<Value>) -> FieldChange {
 
 #[test]
 fn small_changes_cannot_add_up_to_an_oversized_node() {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     let half = json!("x".repeat(STORED_BYTES_MAX / 2));
     world.set_property("a", half.clone());
     let refused = world.update(property("b", Some(half))).unwrap_err().to_string();
@@ -25,7 +25,7 @@ fn small_changes_cannot_add_up_to_an_oversized_node() {
 
 #[test]
 fn nesting_is_limited() {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     world.set_property("a", nested(DEPTH_MAX - 1));
     let refused = world.update(property("a", Some(nested(DEPTH_MAX)))).unwrap_err().to_string();
     assert!(refused.contains("nested deeper"), "{refused}");
@@ -34,8 +34,11 @@ fn nesting_is_limited() {
 #[test]
 fn node_that_is_nested_too_deep_can_be_changed_and_repaired() {
     let mut world = World::new();
-    world.set_property("a", nested(DEPTH_MAX + 10));
-    let mut world = world.upgraded();
+    // Version 0.1.0 has stored such nodes.
+    let mut stored = json!(world.state);
+    stored["nodes"][world.subject.to_string()]["spec"]["properties"] =
+        json!({"a": nested(DEPTH_MAX + 10)});
+    world.state = serde_json::from_str(&stored.to_string()).unwrap();
     world.set_property("b", json!(1));
     world.update(property("a", None)).unwrap();
     assert_eq!(Value::from(world.node().spec.properties.clone()), json!({"b": 1}));

@@ -11,7 +11,7 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::queries::kexec::{self, FirmwareBoot, Start};
 use bessemer_domain::queries::preview::{Preview, preview};
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, Timestamp};
+use bessemer_domain::{Command, CommandBody, Outcome, Timestamp};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -27,15 +27,14 @@ fn serve(world: &mut World, url: &str) {
 }
 
 fn served() -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     serve(&mut world, "http://conductor");
     world
 }
 
 fn with_kexec(order: CommandBody) -> CommandBody {
-    let mut terms = Terms::default();
-    terms.kexec = true;
-    order.with_terms(terms, FeatureLevel::SUPPORTED)
+    let terms = Terms { kexec: true, ..Terms::default() };
+    order.with_terms(terms)
 }
 
 fn order(spec: DeploymentSpec) -> CommandBody {
@@ -155,7 +154,7 @@ fn request_outlasts_the_cleaning_before_a_deployment() {
 }
 
 #[test]
-fn node_setting_counts_at_the_order_and_from_level_8() {
+fn node_setting_counts_at_the_order() {
     let set = |world: &mut World| {
         world.update(FieldChange::DriverInfoKey("kexec".to_owned(), Some(true.into()))).unwrap();
     };
@@ -177,13 +176,6 @@ fn node_setting_counts_at_the_order_and_from_level_8() {
     let mut world = served();
     world.verb(deploy()).unwrap();
     assert_eq!(start(&world), None);
-
-    let mut world = World::available();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(7) });
-    set(&mut world);
-    world.send(order(with_drive(deployment()))).unwrap_err();
-    world.verb(deploy()).unwrap();
-    assert_eq!(start(&world), Some(Start::Firmware(FirmwareBoot::NotRecorded)));
 }
 
 #[test]

@@ -143,18 +143,6 @@ fn failed_image_preparation_does_not_touch_the_machine() {
     assert_eq!(world.effect_of("c1", 1), None);
 }
 
-#[test]
-fn image_larger_than_every_disk_fails_before_the_machine_is_touched() {
-    let mut world = World::available();
-    deploy(&mut world);
-    world.begin(Step::PrepareImage);
-    world.report(StepReport::Completed(Box::new(StepResult::Image(resolved(5 << 30)))));
-    assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);
-    let error = world.node().last_error.clone().unwrap();
-    assert!(error.contains("5368709120 bytes") && error.contains("/dev/sda with 4294967296"));
-    assert_eq!(world.effect_of("c1", 1), None);
-}
-
 /// A `manageable` node: verified, but not offered.
 fn manageable() -> World {
     let mut world = World::available();
@@ -512,7 +500,7 @@ fn replaying_history_rebuilds_the_state() {
     let mut world = World::available();
     deploy(&mut world);
     world.settle();
-    let mut replayed = State::initial();
+    let mut replayed = State::default();
     for event in &world.history {
         assert_eq!(event.hash, replayed.tip().hash.chain(&event.bytes));
         replayed.evolve(event);

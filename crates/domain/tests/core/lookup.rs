@@ -58,7 +58,7 @@ fn result(world: &World, evidence: &Evidence) -> String {
 
 #[test]
 fn stronger_evidence_overrides_a_mac_address() {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     enroll(&mut world, "a", &[MAC_A, SUPERMICRO_USB], UUID_A, "S-A1");
     enroll(&mut world, "b", &[MAC_B], "", "S-B2");
     for (evidence, expected) in [
@@ -82,7 +82,7 @@ fn stronger_evidence_overrides_a_mac_address() {
 
 #[test]
 fn addresses_decide_between_nodes_that_share_a_uuid() {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     enroll(&mut world, "a", &[MAC_A], UUID_A, "");
     enroll(&mut world, "b", &[MAC_B], UUID_A, "");
     assert_eq!(result(&world, &machine(&[MAC_B], UUID_A, "")), "b");
@@ -91,7 +91,7 @@ fn addresses_decide_between_nodes_that_share_a_uuid() {
 
 #[test]
 fn only_the_current_boot_token_identifies_a_node() {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     enroll(&mut world, "b", &[MAC_B], "", "");
     enroll(&mut world, "a", &[], UUID_A, "");
     world.record(vec![MachineFact::BootToken("new".to_owned())]);
@@ -105,7 +105,7 @@ fn only_the_current_boot_token_identifies_a_node() {
 
 #[test]
 fn properties_correct_what_the_bmc_reports() {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     enroll(&mut world, "a", &[MAC_A], UUID_A, "S-A1");
     let evidence = machine(&[MAC_A], UUID_B, "S-X9");
     world.set_property("system_uuid", json!(UUID_B));
@@ -115,7 +115,7 @@ fn properties_correct_what_the_bmc_reports() {
 
 #[test]
 fn node_keeps_its_first_conflict_until_it_is_updated() {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     for message in ["first", "second"] {
         world.expect(CommandBody::RecordLookupConflict {
             nodes: vec![world.subject],

@@ -11,13 +11,14 @@ mod checkpoints;
 mod claims;
 mod cleaning;
 mod clock;
+mod conversion;
 mod deadlines;
 mod erasure;
 mod extended_deployments;
 mod fields;
 mod firmware;
 mod frozen;
-mod frozen_rejections;
+
 mod generated;
 mod grants;
 mod handovers;
@@ -49,7 +50,7 @@ mod provide_and_deploy;
 mod provision_table;
 mod random_walks;
 mod readiness;
-mod released;
+
 mod repeats;
 mod rescue_and_service;
 mod rollout_schedules;

@@ -12,7 +12,7 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::queries::lookup::{self, Evidence, Lookup};
 use bessemer_domain::queries::readiness;
-use bessemer_domain::{CommandBody, FeatureLevel, Outcome};
+use bessemer_domain::{CommandBody, Outcome};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -58,19 +58,15 @@ pub(crate) fn boot_with(world: &mut World, serials: &[&str]) {
     world.report(StepReport::Completed(Box::new(StepResult::Agent(inventory))));
 }
 
-/// Deployed by a release that recorded only the name of the disk.
-fn active() -> World {
-    active_at(FeatureLevel::SUPPORTED)
-}
-
-pub(crate) fn active_at(level: FeatureLevel) -> World {
+/// Deployed with a hint that names the disk.
+pub(crate) fn active() -> World {
     let drive = ConfigDrive { user_data: Some("dXNlcg==".to_owned()), ..ConfigDrive::default() };
     let root_device = [("name".to_owned(), "/dev/sda".to_owned())].into();
     let mut world =
         World::deploying(DeploymentSpec { config_drive: Some(drive), root_device, ..deployment() });
     boot_with(&mut world, &["ROOT", "DATA"]);
+    observe(&mut world, Observation::RootDisk(disks(&["ROOT"]).remove(0)));
     world.settle();
-    world.expect(CommandBody::RaiseFeatureLevel { to: level });
     world
 }
 
@@ -78,12 +74,11 @@ pub(crate) fn rebuild(spec: DeploymentSpec, change: impl FnOnce(&mut Terms)) -> 
     let mut terms = Terms::default();
     change(&mut terms);
     let verb = ProvisionVerb::Rebuild(Some(Box::new(spec)));
-    CommandBody::Provision { node: node_id(), expected_version: None, verb }
-        .with_terms(terms, FeatureLevel::SUPPORTED)
+    CommandBody::Provision { node: node_id(), expected_version: None, verb }.with_terms(terms)
 }
 
 pub(crate) fn scenario() -> World {
-    let mut world = active_at(FeatureLevel::BINDS_ORDERS);
+    let mut world = active();
     world.expect(CommandBody::SetAutomatedClean { enabled: false });
     world.expect(CommandBody::AnnounceHttpUrl {
         conductor: ConductorId::try_new("c1").unwrap(),
@@ -117,7 +112,7 @@ fn identities_differ_by_any_value_that_both_have() {
 
 #[test]
 fn identity_of_another_node_warns_and_is_neither_recorded_nor_accepted() {
-    let mut world = World::with_ipmi().upgraded();
+    let mut world = World::with_ipmi();
     observe(&mut world, Observation::BmcIdentity(board(1)));
     let own = std::mem::replace(&mut world.subject, node_id());
     observe(&mut world, Observation::BmcIdentity(board(2)));
@@ -220,7 +215,7 @@ fn abort_returns_to_active_only_if_nothing_was_written() {
 #[test]
 fn node_automated_clean_overrides_site_default() {
     for (own, cleans) in [(None, false), (Some(true), true)] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         world.expect(CommandBody::SetAutomatedClean { enabled: false });
         world.update(FieldChange::AutomatedClean(own)).unwrap();
         world.verb(ProvisionVerb::Manage).unwrap();

@@ -1,13 +1,13 @@
 //! Nodes whose machines another system controls.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::machine::rules::observe_only::{KEY, check_level};
+use bessemer_domain::machine::rules::observe_only::KEY;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
 use bessemer_domain::model::node::{
     BootOnce, FieldChange, ManagementChange, PowerState, PowerTarget, ProvisionState, Step,
 };
 use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::{CommandBody, FeatureLevel, Outcome};
+use bessemer_domain::{CommandBody, Outcome};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -19,13 +19,7 @@ fn key(value: impl Into<Value>) -> FieldChange {
     FieldChange::DriverInfoKey(KEY.to_owned(), Some(value.into()))
 }
 
-fn current(mut world: World) -> World {
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::OBSERVES_ONLY });
-    world
-}
-
-fn observed(world: World) -> World {
-    let mut world = current(world);
+fn observed(mut world: World) -> World {
     world.update(key(true)).unwrap();
     world
 }
@@ -119,7 +113,7 @@ fn former_lessees_medium_is_ejected_only_after_the_takeover() {
     for updates in
         [vec![vec![key(true)], vec![return_node()]], vec![vec![key(true), return_node()]]]
     {
-        let mut world = current(World::available());
+        let mut world = World::available();
         world.update(FieldChange::Lessee("red".to_owned())).unwrap();
         set_management(&mut world, attach()).unwrap();
         world.settle();
@@ -148,7 +142,7 @@ fn former_lessees_medium_is_ejected_only_after_the_takeover() {
 
 #[test]
 fn node_key_overrides_the_site_setting() {
-    let mut world = current(World::available());
+    let mut world = World::available();
     observe_site(&mut world).unwrap();
     assert_refused(world.verb(ProvisionVerb::Deploy(Box::new(deployment()))), "");
     world.update(key("False")).unwrap();
@@ -157,7 +151,7 @@ fn node_key_overrides_the_site_setting() {
 
 #[test]
 fn observation_starts_only_at_rest() {
-    let mut world = current(World::deploying(deployment()));
+    let mut world = World::deploying(deployment());
     assert!(world.update(key(true)).unwrap_err().to_string().contains("is busy"));
     assert_refused(observe_site(&mut world), "an operation runs");
     world.settle();
@@ -180,17 +174,9 @@ fn observation_ends_only_by_an_explicit_false() {
 }
 
 #[test]
-fn key_is_refused_while_a_conductor_may_ignore_it() {
-    let changes = vec![key(true)];
-    let body = CommandBody::UpdateNode { node: node_id(), expected_version: None, changes };
-    assert!(check_level(&body, FeatureLevel(6)).unwrap_err().to_string().contains("upgraded"));
-    assert_eq!(check_level(&body, FeatureLevel::OBSERVES_ONLY), Ok(()));
-}
-
-#[test]
 fn reset_forgets_the_deployment_of_an_observed_node_only() {
     let reset = || CommandBody::ResetObservedNode { node: node_id(), expected_version: None };
-    let mut world = current(World::active(deployment()));
+    let mut world = World::active(deployment());
     assert_refused(world.send(reset()), "can be reset only");
     world.update(key(true)).unwrap();
     world.expect(reset());

@@ -19,8 +19,7 @@ use crate::world::{World, deployment, ramdisk, resolved};
 
 /// A rollout of three nodes. The first is the canary.
 fn rolling() -> (World, Vec<NodeId>) {
-    let (world, nodes) = fleet(3);
-    let mut world = world.upgraded();
+    let (mut world, nodes) = fleet(3);
     create(&mut world, 1, &RolloutSpec { deployment: deployment(), ..spec(1, 1, 0) }, &nodes)
         .unwrap();
     world.subject = nodes[0];
@@ -32,7 +31,12 @@ fn stages(world: &World) -> Vec<Stage> {
 }
 
 pub(crate) fn restore(world: &mut World) {
-    world.state.restore(RestorationId::new(Uuid::max()), world.state.now(), "test");
+    world.state.restore(
+        RestorationId::new(Uuid::max()),
+        world.state.tip().revision,
+        world.state.now(),
+        "test",
+    );
 }
 
 pub(crate) fn release(world: &mut World, nodes: &[NodeId], resume: bool) {
@@ -73,8 +77,7 @@ fn rollout_reuses_a_registry_image_only_for_the_same_architecture() {
         ("", Some("AMD64"), true),
         ("x86_64", Some("riscv64"), false),
     ] {
-        let (world, nodes) = fleet(2);
-        let mut world = world.upgraded();
+        let (mut world, nodes) = fleet(2);
         for (node, architecture) in nodes.iter().zip(["x86_64", by_bmc]) {
             world.subject = *node;
             let model = MachineModel {
@@ -140,14 +143,22 @@ fn rollout_skips_pending_node_that_enters_maintenance() {
 
 #[test]
 fn only_rebuild_rollout_includes_node_whose_previous_system_is_intact() {
-    let mut world = World::active(deployment()).upgraded();
+    let mut world = World::active(deployment());
     world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     world.begin(Step::PrepareImage);
     fail(&mut world);
     assert!(world.state.can_revert(world.node()));
     for (verb, count) in [(Verb::Deploy, 0), (Verb::Rebuild, 1)] {
         let spec = RolloutSpec { verb, deployment: deployment(), ..spec(1, 1, 0) };
-        let plan = world.state.plan_rollout(&spec, &[world.subject], None).unwrap();
+        let plan = world
+            .state
+            .plan_rollout(
+                &spec,
+                &[world.subject],
+                None,
+                &bessemer_domain::model::order::Terms::default(),
+            )
+            .unwrap();
         assert_eq!(plan.nodes.len(), count, "{verb}");
     }
 }
@@ -156,7 +167,7 @@ fn only_rebuild_rollout_includes_node_whose_previous_system_is_intact() {
 fn adoption_replaces_the_deployment_of_a_backup_once_and_touches_nothing() {
     let adopt = || ProvisionVerb::Adopt(Box::new(ramdisk()));
     for order in [None, Some(ProvisionVerb::Rebuild(None)), Some(ProvisionVerb::Undeploy)] {
-        let mut world = World::active(deployment()).upgraded();
+        let mut world = World::active(deployment());
         assert!(world.verb(adopt()).is_err());
         order.into_iter().for_each(|order| drop(world.verb(order).unwrap()));
         restore(&mut world);

@@ -1,8 +1,8 @@
 //! A node's past equals the node as it was, also after retention has dropped early events.
 
+use bessemer_domain::migrate::past::{self, Dropped, Hashed, History};
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::queries::past::{self, Dropped, Hashed, History};
-use bessemer_domain::{Event, Revision, SealedEvent, State, Subject};
+use bessemer_domain::{Revision, SealedEvent, State, Subject};
 
 use crate::scenarios::SCENARIOS;
 use crate::world::World;
@@ -33,7 +33,7 @@ fn creation(world: &World, id: NodeId) -> usize {
 fn past_equals_the_record_after_each_command() {
     for (name, scenario) in SCENARIOS {
         let world = scenario();
-        let mut then = State::initial();
+        let mut then = State::default();
         for events in world.history.chunk_by(|a, b| a.record.command_id == b.record.command_id) {
             events.iter().for_each(|event| then.evolve(event));
             let Subject::Node(id) = events[0].record.subject else { continue };
@@ -52,12 +52,8 @@ fn past_is_exact_or_refused_without_the_clusters_first_events() {
         for id in world.state.nodes().map(|node| node.id) {
             let first = creation(&world, id);
             assert_eq!(past_of(&world, first + 1, id, now).err(), Some(Dropped::Node(id)));
-            let is_raised_later = world.history[first..]
-                .iter()
-                .any(|it| matches!(it.record.event, Event::FeatureLevelRaised { .. }));
             match past_of(&world, first, id, now) {
                 Ok(past) => {
-                    assert!(!is_raised_later, "{name}");
                     assert_eq!(past.record(id), world.state.record(id), "{name}");
                     exact += 1;
                 }

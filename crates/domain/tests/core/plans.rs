@@ -310,12 +310,10 @@ fn custom_agent_deploys_with_requested_steps_only() {
 }
 
 #[test]
-fn custom_agent_without_steps_is_adopted_but_not_deployed() {
+fn custom_agent_without_steps_is_adopted() {
     let idle = || Box::new(DeploymentSpec { deploy_steps: Vec::new(), ..custom_agent() });
     let mut world = World::available();
-    let refused = world.verb(ProvisionVerb::Deploy(idle())).unwrap_err();
-    let Rejection::Invalid(invalid) = refused else { panic!("{refused}") };
-    assert_eq!(invalid.field, "deployment.deploy_steps");
+
     world.verb(ProvisionVerb::Manage).unwrap();
     world.verb(ProvisionVerb::Adopt(idle())).unwrap();
     world.settle();
@@ -340,6 +338,7 @@ fn ramdisk_deploy_completes_at_power_on_and_accepts_no_agent() {
 
     world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     world.begin(Step::BootRamdisk);
+    world.interrupt();
     world.verb(ProvisionVerb::Abort).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);

@@ -1,16 +1,14 @@
 //! Orders that follow a preview: digests at feature level 6, and typed values from level 7.
 
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::model::node::{DeploymentSpec, FieldChange, ProvisionState};
+use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
 use bessemer_domain::queries::preview::{bind, preview};
-use bessemer_domain::{Command, CommandBody, Event, FeatureLevel, Rejection};
+use bessemer_domain::{Command, CommandBody, Event, Rejection};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::node_record::{accept, active_at, board, boot_with, rebuild};
+use crate::node_record::{accept, active, board, boot_with, rebuild};
 use crate::world::{World, deployment, node_id};
-
-const LEVELS: [FeatureLevel; 2] = [FeatureLevel::BINDS_ORDERS, FeatureLevel::COMPARES_VALUES];
 
 const PARTS: [&str; 3] = ["machine", "occupant", "disks"];
 
@@ -32,9 +30,6 @@ fn facts(world: &World) -> String {
 /// The command that a member proposes at the cluster's level.
 pub(crate) fn previewed_rebuild(world: &World) -> CommandBody {
     let facts = facts(world);
-    if world.state.feature_level() < FeatureLevel::COMPARES_VALUES {
-        return rebuild(deployment(), |terms| terms.expected = Some(facts));
-    }
     bound_rebuild(world, deployment(), &facts)
 }
 
@@ -55,7 +50,7 @@ fn change(world: &mut World, part: &str) {
 }
 
 pub(crate) fn scenario() -> World {
-    let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+    let mut world = active();
     for part in ["machine", "occupant"] {
         let outdated = previewed_rebuild(&world);
         change(&mut world, part);
@@ -66,7 +61,7 @@ pub(crate) fn scenario() -> World {
 }
 
 pub(crate) fn refused_scenario() -> World {
-    let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+    let mut world = active();
     let facts = facts(&world);
     change(&mut world, "occupant");
     let order = bound_rebuild(&world, deployment(), &facts);
@@ -77,7 +72,7 @@ pub(crate) fn refused_scenario() -> World {
 
 #[test]
 fn order_that_the_member_found_impossible_is_rejected_even_if_it_has_become_possible() {
-    let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+    let mut world = active();
     let facts = facts(&world);
     let maintenance =
         |reason| CommandBody::SetMaintenance { node: node_id(), expected_version: None, reason };
@@ -91,19 +86,19 @@ fn order_that_the_member_found_impossible_is_rejected_even_if_it_has_become_poss
 
 #[test]
 fn decide_refuses_an_order_whose_node_changed_after_the_member_checked_it() {
-    for (level, part) in LEVELS.into_iter().flat_map(|level| PARTS.map(|part| (level, part))) {
-        let mut world = active_at(level);
+    for part in PARTS {
+        let mut world = active();
         let order = previewed_rebuild(&world);
         change(&mut world, part);
         let refusal = world.send(order).unwrap_err().to_string();
-        assert!(refusal.contains(&format!("in: {part}")), "level {level}: {refusal}");
+        assert!(refusal.contains(&format!("in: {part}")), " {refusal}");
     }
 }
 
 #[test]
 fn bind_refuses_facts_that_have_changed() {
     for part in PARTS {
-        let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+        let mut world = active();
         let facts = facts(&world);
         change(&mut world, part);
         let refusal = refusal(&mut world, deployment(), &facts);
@@ -113,7 +108,7 @@ fn bind_refuses_facts_that_have_changed() {
 
 #[test]
 fn bind_refuses_another_image_and_malformed_facts() {
-    let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+    let mut world = active();
     let facts = facts(&world);
     let other = serde_json::to_string(&deployment()).unwrap();
     let digest = json!(deployment())["image"]["checksum"].to_string();
@@ -128,7 +123,7 @@ fn bind_refuses_another_image_and_malformed_facts() {
 
 #[test]
 fn replay_does_not_depend_on_the_digests_of_a_preview() {
-    let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+    let mut world = active();
     let order = serde_json::to_string(&previewed_rebuild(&world)).unwrap();
     let reworded = order.replace(&facts(&world), "from-another-version");
     world.expect(serde_json::from_str(&reworded).unwrap());
@@ -137,29 +132,10 @@ fn replay_does_not_depend_on_the_digests_of_a_preview() {
 }
 
 #[test]
-fn upgrade_keeps_the_facts_and_commands_of_level_6_valid() {
-    let mut world = active_at(FeatureLevel::BINDS_ORDERS);
-    let facts = facts(&world);
-    let order = previewed_rebuild(&world);
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::COMPARES_VALUES });
-    assert_eq!(self::facts(&world), facts);
-    world.expect(order);
-    assert_eq!(world.node().provision.state, ProvisionState::Deploying);
-}
-
-#[test]
-fn typed_values_need_level_7() {
-    let order = previewed_rebuild(&active_at(FeatureLevel::COMPARES_VALUES));
-    let refusal = active_at(FeatureLevel::BINDS_ORDERS).send(order).unwrap_err().to_string();
-    assert!(refusal.contains("needs feature level 7"), "{refusal}");
-}
-
-#[test]
 fn previewed_order_fails_if_the_agent_finds_other_disks() {
     let cases = [(&["DATA", "ROOT"][..], None), (&["ROOT", "DATA", "MORE"], Some("DISKS_CHANGED"))];
-    for (level, (found, reason)) in LEVELS.into_iter().flat_map(|level| cases.map(|it| (level, it)))
-    {
-        let mut world = active_at(level);
+    for (found, reason) in cases {
+        let mut world = active();
         world.expect(previewed_rebuild(&world));
         boot_with(&mut world, found);
         assert_eq!(world.state.failure_reason(node_id()), reason);

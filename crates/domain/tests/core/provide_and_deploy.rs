@@ -2,13 +2,12 @@
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{Fault, FieldChange, ProvisionState, Step, StepReport};
-use bessemer_domain::{CommandBody, Event, FeatureLevel, Outcome};
+use bessemer_domain::{CommandBody, Event, Outcome};
 
 use crate::world::{World, deployment, node_id};
 
-fn manageable(level: u32) -> World {
+fn manageable() -> World {
     let mut world = World::new();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(level) });
     world.verb(ProvisionVerb::Manage).unwrap();
     world.settle();
     world
@@ -30,7 +29,7 @@ fn fail_at(world: &mut World, step: Step) {
 }
 
 pub(crate) fn scenario() -> World {
-    let mut world = manageable(6);
+    let mut world = manageable();
     for step in [Step::PrepareImage, Step::PrepareCleaning, Step::EraseDevicesMetadata] {
         fail_at(&mut world, step);
     }
@@ -42,7 +41,7 @@ pub(crate) fn scenario() -> World {
 
 #[test]
 fn image_is_prepared_once_before_erasing_and_the_node_is_never_free() {
-    let mut world = manageable(6);
+    let mut world = manageable();
     request(&mut world).unwrap();
     while world.node().provision.state != ProvisionState::Active {
         assert_eq!(world.node().provision.target, Some(ProvisionState::Active));
@@ -75,7 +74,7 @@ fn state_after_a_failure_shows_whether_erasing_started() {
         (Step::PrepareCleaning, ProvisionState::Manageable, None),
         (Step::EraseDevicesMetadata, ProvisionState::CleanFailed, Some(Fault::Clean)),
     ] {
-        let mut world = manageable(6);
+        let mut world = manageable();
         fail_at(&mut world, step);
         let node = world.node();
         assert_eq!((node.provision.state, node.fault), (state, fault));
@@ -85,7 +84,7 @@ fn state_after_a_failure_shows_whether_erasing_started() {
 
 #[test]
 fn later_provide_does_not_run_an_aborted_deployment() {
-    let mut world = manageable(6);
+    let mut world = manageable();
     request(&mut world).unwrap();
     for verb in [ProvisionVerb::Abort, ProvisionVerb::Manage, ProvisionVerb::Provide] {
         world.verb(verb).unwrap();
@@ -96,20 +95,15 @@ fn later_provide_does_not_run_an_aborted_deployment() {
 
 #[test]
 fn node_without_cleaning_is_deployed_immediately() {
-    let mut world = manageable(6);
+    let mut world = manageable();
     world.update(FieldChange::AutomatedClean(Some(false))).unwrap();
     request(&mut world).unwrap();
     assert_eq!(world.node().provision.state, ProvisionState::Deploying);
 }
 
 #[test]
-fn command_is_rejected_below_level_6() {
-    assert!(request(&mut manageable(5)).unwrap_err().to_string().contains("feature level 6"));
-}
-
-#[test]
 fn failure_reason_is_kept_until_the_next_plan() {
-    let mut world = manageable(6);
+    let mut world = manageable();
     fail_at(&mut world, Step::PrepareCleaning);
     assert_eq!(world.state.failure_reason(node_id()), Some("DISK_IO"));
     request(&mut world).unwrap();

@@ -152,7 +152,7 @@ proptest! {
             apply_move(&mut world, one);
             check(&world);
         }
-        let mut replayed = State::initial();
+        let mut replayed = State::default();
         for event in &world.history {
             prop_assert_eq!(event.hash, replayed.tip().hash.chain(&event.bytes));
             replayed.evolve(event);

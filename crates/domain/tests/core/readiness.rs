@@ -106,12 +106,10 @@ fn external_boot_server_is_refused_with_virtual_media() {
 }
 
 #[test]
-fn boot_token_replaces_a_port_once_the_cluster_records_tokens() {
+fn boot_token_replaces_a_port() {
     let mut world = World::new();
     world.register_for("c1", 1, &["fake", "redfish"]);
     world.update(FieldChange::Driver("redfish".to_owned())).unwrap();
-    assert_eq!(agent_problem(&world, ALL), Some("NODE_NOT_IDENTIFIABLE"));
-    let world = world.upgraded();
     assert_eq!(agent_problem(&world, ALL), None);
     assert_eq!(
         agent_problem(&world, Ramdisks { own_iso: false, ..ALL }),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bessemer_domain::machine::outcome::{OUTCOMES_MAX, RETENTION};
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::FieldChange;
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Rejection, State, Timestamp};
+use bessemer_domain::{Command, CommandBody, Rejection, State, Timestamp};
 use uuid::Uuid;
 
 use crate::world::{World, node_id};
@@ -22,9 +22,8 @@ fn repeat(command: Command) -> Command {
 
 /// At feature level `level`, sets the node's description to `old` and, after the delay `later`,
 /// `times` times to `new`. Also returns a retry of the first command.
-pub(crate) fn late_retry(level: u32, times: usize, later: Duration) -> (World, Command) {
+pub(crate) fn late_retry(times: usize, later: Duration) -> (World, Command) {
     let mut world = World::new();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(level) });
     let first = describe(0, world.state.now() + Duration::from_secs(1), "old");
     world.apply(first.clone()).unwrap();
     for number in 1..=times {
@@ -42,7 +41,7 @@ fn retry_never_undoes_later_commands() {
         (OUTCOMES_MAX - 1, moment, true),
         (OUTCOMES_MAX, moment, false),
     ] {
-        let (mut world, repeat) = late_retry(2, times, later);
+        let (mut world, repeat) = late_retry(times, later);
         let refusal = Rejection::OutcomeForgotten { command_id: repeat.id };
         assert_eq!(world.apply(repeat).err(), (!is_remembered).then_some(refusal));
         assert_eq!(world.node().spec.description, "new");
@@ -51,22 +50,15 @@ fn retry_never_undoes_later_commands() {
 
 #[test]
 fn late_retry_is_rejected_after_snapshot() {
-    let (world, repeat) = late_retry(2, 1, RETENTION * 2);
+    let (world, repeat) = late_retry(1, RETENTION * 2);
     let mut read: State = serde_json::from_value(serde_json::json!(world.state)).unwrap();
     assert_eq!(read.apply(&repeat).0, Err(Rejection::OutcomeForgotten { command_id: repeat.id }));
 }
 
 #[test]
 fn command_that_cannot_be_a_duplicate_is_applied() {
-    let (mut world, forgotten) = late_retry(2, 1, RETENTION * 2);
+    let (mut world, forgotten) = late_retry(1, RETENTION * 2);
     let sent_later = repeat(describe(2, forgotten.at + Duration::from_micros(1), "first try lost"));
     world.apply(sent_later).unwrap();
     world.apply(describe(3, Timestamp::default(), "by a clock that is behind")).unwrap();
-}
-
-#[test]
-fn late_retry_is_applied_below_level_2() {
-    let (mut world, repeat) = late_retry(1, 1, RETENTION * 2);
-    world.apply(repeat).unwrap();
-    assert_eq!(world.node().spec.description, "old");
 }

@@ -62,6 +62,7 @@ fn failed_rescue_powers_off_and_can_be_retried() {
         let mut world = World::active(deployment());
         world.verb(rescue()).unwrap();
         world.begin(Step::PrepareRescue);
+        world.interrupt();
         if stop_by_verb {
             world.verb(ProvisionVerb::Abort).unwrap();
         } else {

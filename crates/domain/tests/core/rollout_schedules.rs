@@ -8,7 +8,7 @@ use bessemer_domain::model::rollout::{
     KeyLimit, RolloutOptions, RolloutSpec, RolloutVerb, Stage, Standing,
 };
 use bessemer_domain::queries::rollout::waiting_on;
-use bessemer_domain::{CommandBody, Event, FeatureLevel, Outcome, State};
+use bessemer_domain::{CommandBody, Event, Outcome, State};
 use serde_json::{Value, json};
 
 use crate::rollouts::{fail, fleet, id, spec, steer, succeed};
@@ -20,12 +20,11 @@ pub(crate) fn create(
     options: RolloutOptions,
     nodes: &[NodeId],
 ) -> Outcome {
-    let mut terms = Terms::default();
-    terms.rollout = Some(Box::new(options));
+    let terms = Terms { rollout: Some(Box::new(options)), ..Terms::default() };
     let spec = Box::new(spec);
     let nodes = nodes.to_vec();
     let body = CommandBody::CreateRollout { rollout: id(1), spec, nodes, image_bytes: None };
-    world.send(body.with_terms(terms, FeatureLevel::SUPPORTED))
+    world.send(body.with_terms(terms))
 }
 
 /// A letter for each node: pending, waiting, in flight (`>`), checking, done, failed or skipped.
@@ -50,8 +49,7 @@ pub(crate) fn standing(world: &World) -> &Standing {
 }
 
 fn racks(values: &[Value]) -> (World, Vec<NodeId>) {
-    let (world, nodes) = fleet(values.len());
-    let mut world = world.upgraded();
+    let (mut world, nodes) = fleet(values.len());
     for (node, rack) in nodes.iter().zip(values) {
         let changes = vec![FieldChange::ExtraKey("rack".to_owned(), Some(rack.clone()))];
         world.expect(CommandBody::UpdateNode { node: *node, expected_version: None, changes });
@@ -156,11 +154,10 @@ fn node_that_would_be_skipped_does_not_wait_for_a_release() {
 }
 
 #[test]
-fn options_need_their_level_and_a_usable_limit() {
+fn options_need_a_usable_limit() {
     let (mut world, nodes) = fleet(1);
-    let refused = create(&mut world, spec(1, 1, 0), per_rack(1, false), &nodes).unwrap_err();
-    assert!(refused.to_string().contains("needs feature level 8"), "{refused}");
-    let refused = create(&mut world.upgraded(), spec(1, 1, 0), per_rack(0, false), &nodes);
+
+    let refused = create(&mut world, spec(1, 1, 0), per_rack(0, false), &nodes);
     let refused = refused.unwrap_err().to_string();
     assert!(refused.starts_with("spec.key_limits `extra.rack=0`"), "{refused}");
 }

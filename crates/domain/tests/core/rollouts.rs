@@ -11,6 +11,7 @@ use bessemer_domain::model::node::{
 use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, Limits, Rollout, RolloutSpec, RolloutVerb, Stage, Standing,
 };
+use bessemer_domain::queries::rollout::waiting_on;
 use bessemer_domain::queries::rollout::{self, due_checks};
 use bessemer_domain::{CommandBody, Event, Outcome, Rejection, State, Subject};
 use proptest::prelude::*;
@@ -131,13 +132,13 @@ fn rollout_starts_with_canary_and_widens_as_nodes_succeed() {
     let mut widths = Vec::new();
     while let Some(node) = rollout(&world).in_flight.iter().next().copied() {
         widths.push(rollout(&world).in_flight.len());
-        assert!(rollout(&world).waiting_on(&world.state).unwrap().what.starts_with("node m"));
+        assert!(waiting_on(&world.state, rollout(&world)).unwrap().what.starts_with("node m"));
         succeed(&mut world, node);
     }
     assert_eq!(widths, [2, 1, 3, 4, 5, 5, 5, 5, 4, 3, 2, 1]);
     assert_eq!(begun(&world), nodes, "each node starts once, in order");
     assert_eq!(rollout(&world).standing, Standing::Completed);
-    assert_eq!(rollout(&world).waiting_on(&world.state), None);
+    assert_eq!(waiting_on(&world.state, rollout(&world)), None);
     assert!(nodes.iter().all(|node| state_of(&world, *node) == ProvisionState::Active));
     let last = world.history.iter().rfind(|event| event.record.subject == Subject::Rollout(id(1)));
     assert_eq!(last.unwrap().record.actor, "test", "the actor is the rollout's creator");
@@ -151,7 +152,7 @@ fn failed_canary_stops_rollout_until_resumed() {
     let Standing::Stopped(reason) = &rollout(&world).standing else { panic!("not stopped") };
     assert_eq!(reason, "the canary failed; the last one, m0: the image is no good");
     assert_eq!(begun(&world), nodes[..1]);
-    let waits = rollout(&world).waiting_on(&world.state).unwrap();
+    let waits = waiting_on(&world.state, rollout(&world)).unwrap();
     assert_eq!(waits.what, "somebody to resume or abort it: it is stopped");
 
     let refused = steer(&mut world, RolloutVerb::Pause).unwrap_err();
@@ -161,7 +162,7 @@ fn failed_canary_stops_rollout_until_resumed() {
     steer(&mut world, RolloutVerb::Abort).unwrap();
     succeed(&mut world, nodes[1]);
     assert_eq!((begun(&world).len(), rollout(&world).succeeded()), (2, 1), "no node starts");
-    assert_eq!(rollout(&world).waiting_on(&world.state), None);
+    assert_eq!(waiting_on(&world.state, rollout(&world)), None);
     assert!(steer(&mut world, RolloutVerb::Resume).unwrap_err().to_string().contains("`aborted`"));
 }
 
@@ -221,11 +222,10 @@ fn rollout_skips_ineligible_nodes_with_a_reason() {
     assert!(reasons[1].contains("is `manageable`, which does not allow `deploy`"), "{reasons:?}");
     assert!(reasons[2].contains("is part of rollout"), "{reasons:?}");
 
-    // A node that becomes ineligible while it is pending counts as failed, with the current reason.
+    // A node that is set aside while it is pending is skipped.
     set(&mut world, nodes[4], "disk");
     succeed(&mut world, nodes[3]);
-    let failure = &rollout(&world).failures[0];
-    assert!(failure.node == nodes[4] && failure.reason.contains("maintenance (disk)"));
+    assert_eq!((begun(&world).contains(&nodes[4]), rollout(&world).failures.len()), (false, 0));
     assert_eq!(rollout(&world).standing, Standing::Completed);
 
     let none = create(&mut world, 3, &spec(1, 1, 0), &nodes[..2]).unwrap_err().to_string();
@@ -257,7 +257,9 @@ fn rollout_skips_node_whose_disks_are_too_small() {
     world.report(StepReport::Completed(Box::new(result)));
     world.settle();
     world.verb(ProvisionVerb::Provide).unwrap();
-    let plan = |bytes| world.state.plan_rollout(&spec(1, 1, 0), &nodes, bytes).unwrap();
+    let plan = |bytes| {
+        world.state.plan_rollout(&spec(1, 1, 0), &nodes, bytes, &Default::default()).unwrap()
+    };
     assert_eq!(plan(None).nodes, nodes);
     assert_eq!(plan(Some(4 << 30)).nodes, nodes);
     let skipped = &plan(Some(5 << 30)).skipped[0];
@@ -315,7 +317,7 @@ fn url_health_check_decides_node_result() {
     assert_eq!(check.until.since(node.provision.since).as_secs(), 60);
     let stage = stages(&world.state, rollout(&world)).next().unwrap().1;
     assert_eq!((stage, begun(&world).len()), (Stage::Checking, 1));
-    let waits = rollout(&world).waiting_on(&world.state).unwrap();
+    let waits = waiting_on(&world.state, rollout(&world)).unwrap();
     assert!(waits.what.contains("http://m0.example/") && waits.until == Some(check.until));
 
     report(&mut world, nodes[0], None).unwrap();
@@ -339,7 +341,7 @@ fn call_back_decides_node_result() {
     let early = call_back(&mut world, 1, 0, None).unwrap_err();
     assert!(early.starts_with("node m0 is `deploying` in rollout"), "{early}");
     succeed(&mut world, nodes[0]);
-    let waits = rollout(&world).waiting_on(&world.state).unwrap();
+    let waits = waiting_on(&world.state, rollout(&world)).unwrap();
     assert!(waits.what.contains("somebody to report by `rollout report`"), "{}", waits.what);
     assert!(waits.until.is_some());
     call_back(&mut world, 1, 0, None).unwrap();
@@ -508,7 +510,7 @@ proptest! {
             _ => None,
         }).collect();
         prop_assert_eq!(begun.iter().collect::<BTreeSet<_>>().len(), begun.len());
-        let mut replayed = State::initial();
+        let mut replayed = State::default();
         world.history.iter().for_each(|event| replayed.evolve(event));
         prop_assert_eq!(replayed.rollout(id(1)), world.state.rollout(id(1)));
         let stored = serde_json::to_string(&world.state).unwrap();
@@ -521,10 +523,11 @@ proptest! {
 fn kexec_is_for_the_nodes_after_the_canary() {
     use bessemer_domain::model::kexec::KexecPhase;
 
-    let (world, nodes) = fleet(2);
-    let mut world = world.upgraded();
-    let mut terms = bessemer_domain::model::order::Terms::default();
-    terms.kexec = true;
+    let (mut world, nodes) = fleet(2);
+    let terms = bessemer_domain::model::order::Terms {
+        kexec: true,
+        ..bessemer_domain::model::order::Terms::default()
+    };
     let spec = Box::new(spec(1, 1, 0));
     let order = CommandBody::CreateRollout {
         rollout: id(1),
@@ -532,7 +535,7 @@ fn kexec_is_for_the_nodes_after_the_canary() {
         nodes: nodes.clone(),
         image_bytes: None,
     };
-    world.expect(order.with_terms(terms, world.state.feature_level()));
+    world.expect(order.with_terms(terms));
     assert_eq!(world.state.kexec(nodes[0]), Some(KexecPhase::Canary));
     succeed(&mut world, nodes[0]);
     assert_eq!(world.state.kexec(nodes[1]), Some(KexecPhase::Requested));

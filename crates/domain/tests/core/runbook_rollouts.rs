@@ -23,8 +23,7 @@ const NAME: &str = "CUSTOM_BASELINE";
 
 /// Available nodes of these models, with version 1.0.
 fn models(products: &[&str]) -> (World, Vec<NodeId>) {
-    let (world, nodes) = fleet(products.len());
-    let mut world = world.upgraded();
+    let (mut world, nodes) = fleet(products.len());
     for (node, product) in nodes.iter().zip(products) {
         world.subject = *node;
         let model = MachineModel { product: (*product).to_owned(), ..MachineModel::default() };

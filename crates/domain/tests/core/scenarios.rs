@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::outcome::RETENTION;
 use bessemer_domain::model::allocation::AllocationSpec;
@@ -23,7 +24,6 @@ use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::rollout::{HealthCheckKind, RolloutSpec, RolloutVerb};
 use bessemer_domain::model::template::{TemplateKind, TemplateSpec};
 use bessemer_domain::model::volume::VolumeConnectorSpec;
-use bessemer_domain::{CommandBody, FeatureLevel};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -179,9 +179,7 @@ fn lifecycle() -> World {
 
 /// Raising the feature level.
 fn upgrade_scenario() -> World {
-    let mut world = World::new();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(1) });
-    world
+    World::new()
 }
 
 /// Rescue, service and holds.
@@ -569,7 +567,7 @@ fn nmi_scenario() -> World {
 
 /// Feature level 2: a late retry is rejected.
 fn late_repeat_scenario() -> World {
-    let (mut world, repeat) = late_retry(2, 1, RETENTION * 2);
+    let (mut world, repeat) = late_retry(1, RETENTION * 2);
     world.apply(repeat).unwrap_err();
     world
 }
@@ -637,7 +635,6 @@ fn every_deploy_interface() -> World {
 /// A machine's identity and boot settings, as conductors report them and operators change them.
 fn recorded_machine() -> World {
     let mut world = World::active(deployment());
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(5) });
     world.record(vec![
         MachineFact::Identity(SystemIdentity::new(
             "4C4C4544-0042-3510-8052-B4C04F564433",
@@ -661,7 +658,7 @@ fn recorded_machine() -> World {
 fn reported_by_bmc() -> World {
     use bessemer_domain::model::node::{MachineHealth, MachineModel};
 
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     let model = MachineModel {
         vendor: "Example".to_owned(),
         product: "One".to_owned(),

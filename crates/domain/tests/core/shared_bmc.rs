@@ -3,8 +3,8 @@
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::identity::check_bmc;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{NodeSpec, ProvisionState, Step};
-use bessemer_domain::{CommandBody, FeatureLevel, State};
+use bessemer_domain::model::node::{NodeSpec, Step};
+use bessemer_domain::{CommandBody, State};
 use uuid::Uuid;
 
 use crate::world::World;
@@ -56,9 +56,8 @@ fn bmc_addresses_are_normalized_before_comparison() {
     }
 }
 
-fn duplicate_starts_cleaning(level: u32) -> World {
+pub(crate) fn scenario() -> World {
     let mut world = World::new();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(level) });
     for number in [1, 2] {
         create(&mut world, number, "ipmi address=bmc");
         world.verb(ProvisionVerb::Manage).unwrap();
@@ -69,14 +68,9 @@ fn duplicate_starts_cleaning(level: u32) -> World {
     world
 }
 
-pub(crate) fn scenario() -> World {
-    duplicate_starts_cleaning(6)
-}
-
 #[test]
-fn plan_fails_without_touching_the_machine_from_level_6() {
+fn plan_fails_without_touching_the_machine() {
     let world = scenario();
     assert_eq!(world.state.failure_reason(world.subject), Some("BMC_SHARED"));
     assert_eq!(world.effect_of("c1", 1), None, "not even the power is changed");
-    assert_eq!(duplicate_starts_cleaning(5).node().provision.state, ProvisionState::CleanWait);
 }

@@ -26,8 +26,8 @@ fn followers() -> Vec<Follower> {
 /// received.
 fn follow(history: &[SealedEvent], step: usize) -> Vec<usize> {
     let followers = followers();
-    let mut whole = State::initial();
-    let mut shares = vec![State::initial(); followers.len()];
+    let mut whole = State::default();
+    let mut shares = vec![State::default(); followers.len()];
     let mut received = vec![0; followers.len()];
     for events in history.chunks(step) {
         let before = whole.clone();
@@ -169,13 +169,13 @@ fn advance_detects_missing_event() {
         gained: None,
         tip: world.state.tip(),
     };
-    let mut share = State::initial();
+    let mut share = State::default();
     assert!(share.advance(change, |_, _| {}).is_err());
-    assert_eq!(share.tip(), State::initial().tip());
+    assert_eq!(share.tip(), State::default().tip());
 }
 
 pub(crate) fn ended_allocations() -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     for number in (1..=70).chain([1]) {
         let allocation = Uuid::from_u128(number).into();
         let node = Some(world.node().id);

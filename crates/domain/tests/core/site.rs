@@ -68,10 +68,7 @@ fn set_priority(world: &mut World, value: Option<&str>) {
 }
 
 fn grant(role: &str) -> Grant {
-    let mut grant = Grant::default();
-    grant.name = "alice".into();
-    grant.role = role.into();
-    grant
+    Grant { name: "alice".into(), role: role.into(), ..Grant::default() }
 }
 
 /// Returns whether the token is valid on members that do not list it.
@@ -100,7 +97,7 @@ fn forget(world: &mut World) {
 }
 
 pub(crate) fn scenario() -> World {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     report_priority(&mut world, 1, Some("10"));
     set_priority(&mut world, Some("20"));
     report_token(&mut world, 1, Some("admin"));
@@ -147,7 +144,7 @@ fn late_report_undoes_neither_an_image_name_nor_an_unpin() {
 
 #[test]
 fn only_a_command_or_the_first_file_changes_a_setting() {
-    let world = &mut World::new().upgraded();
+    let world = &mut World::new();
     assert_eq!(report_priority(world, 1, Some("10")), Some(10));
     assert_eq!(report_priority(world, 2, None), Some(10));
     assert_eq!(report_priority(world, 2, Some("0")), Some(10));
@@ -181,7 +178,7 @@ fn invalid_setting_error_names_key_and_hides_password() {
 
 #[test]
 fn file_token_is_site_wide_only_while_all_members_agree() {
-    let world = &mut World::new().upgraded();
+    let world = &mut World::new();
     assert!(!report_token(world, 1, Some("admin")));
     assert!(!report_token(world, 2, Some("reader")));
     assert!(report_token(world, 2, Some("admin")));
@@ -193,7 +190,7 @@ fn file_token_is_site_wide_only_while_all_members_agree() {
 
 #[test]
 fn join_token_admits_one_host_and_ids_are_not_reused() {
-    let world = &mut World::new().upgraded();
+    let world = &mut World::new();
     start_host(world, 1);
     for (token, expires_at) in [("one", NEVER), ("two", NEVER), ("old", Timestamp::default())] {
         change(world, SiteCommand::IssueJoinToken { sha256: token.into(), expires_at }).unwrap();
@@ -213,7 +210,7 @@ fn join_token_admits_one_host_and_ids_are_not_reused() {
 
 #[test]
 fn replacement_takes_the_slot_of_the_retired_host() {
-    let world = &mut World::new().upgraded();
+    let world = &mut World::new();
     let nats = |world: &World| world.state.site().slots[&Service::Nats].clone();
     for (host, expected) in [(1, &[1][..]), (2, &[1]), (3, &[1, 2, 3]), (4, &[1, 2, 3])] {
         start_host(world, host);
@@ -228,7 +225,7 @@ fn replacement_takes_the_slot_of_the_retired_host() {
 
 #[test]
 fn every_subject_goes_to_a_conductor_that_publishes() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     (3..20).for_each(|number| world.register(&format!("c{number}"), number));
     publish(&mut world);
     assert!(world.state.subjects().all(|it| world.state.publisher(&it) == Some(&second())));
@@ -236,7 +233,7 @@ fn every_subject_goes_to_a_conductor_that_publishes() {
 
 #[test]
 fn forgotten_conductor_continues_its_history() {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     publish(&mut world);
     assert!(world.send(CommandBody::ForgetConductor { conductor: second() }).is_err());
     forget(&mut world);
@@ -255,7 +252,7 @@ fn drain_follows_the_reboot_record() {
         ("prepare drain cancel", false, true),
         ("drain prepare resume", false, false),
     ] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         start_host(&mut world, 2);
         let name = Host::name(2);
         world.register(&name, 2);

@@ -29,7 +29,7 @@ pub(crate) fn keep_after(world: &mut World, tear_down: Step) {
 
 /// A `manageable` node whose inspection has kept the agent.
 fn inspected() -> World {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     world.verb(ProvisionVerb::Manage).unwrap();
     world.settle();
     world.verb(ProvisionVerb::Inspect).unwrap();
@@ -249,7 +249,7 @@ fn refused_image_leaves_the_idle_agent_for_the_next_attempt() {
 
 #[test]
 fn only_an_available_machine_may_boot_early() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     deploy(&mut world, deployment());
     world.begin(Step::PrepareImage);
     boot_early(&mut world, EarlyBoot::Started);
@@ -272,7 +272,7 @@ fn only_an_available_machine_may_boot_early() {
 #[test]
 fn early_boot_is_powered_off_after_a_failure_or_an_abort() {
     for end in [fail, |world: &mut World| drop(world.verb(ProvisionVerb::Abort).unwrap())] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         deploy(&mut world, deployment());
         world.begin(Step::PrepareImage);
         boot_early(&mut world, EarlyBoot::Started);
@@ -283,7 +283,7 @@ fn early_boot_is_powered_off_after_a_failure_or_an_abort() {
 
 #[test]
 fn staged_image_is_recorded_until_the_next_deployment() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     stage(&mut world, deployment()).unwrap();
     assert!(!world.node().is_offered());
     world.settle();
@@ -297,7 +297,7 @@ fn staged_image_is_recorded_until_the_next_deployment() {
 #[test]
 fn staging_that_fails_or_is_aborted_returns_to_available() {
     for end in [fail, |world: &mut World| drop(world.verb(ProvisionVerb::Abort).unwrap())] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         stage(&mut world, deployment()).unwrap();
         world.begin(Step::WriteImage);
         end(&mut world);
@@ -311,10 +311,9 @@ fn staging_that_fails_or_is_aborted_returns_to_available() {
 fn staging_rejects_active_node_and_unsupported_deployments() {
     let refusal = |world: &mut World, spec| stage(world, spec).unwrap_err().to_string();
     assert!(
-        refusal(&mut World::active(deployment()).upgraded(), deployment())
-            .contains("does not allow `stage`")
+        refusal(&mut World::active(deployment()), deployment()).contains("does not allow `stage`")
     );
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     assert!(refusal(&mut world, raw_over_http()).contains("image_download_source"));
     world.update(FieldChange::DeployInterface(Some(DeployInterface::Ansible))).unwrap();
     assert!(refusal(&mut world, deployment()).contains("deploy_interface"));

@@ -6,7 +6,7 @@ use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::queries::access::{View, check_change, check_console, check_instance};
-use bessemer_domain::{CommandBody, FeatureLevel, Outcome};
+use bessemer_domain::{CommandBody, Outcome};
 
 use crate::handovers::{allocate, with_key};
 use crate::standby::deploy;
@@ -36,12 +36,12 @@ fn update(world: &World, change: FieldChange) -> CommandBody {
 fn send_with(world: &mut World, body: CommandBody, set: impl FnOnce(&mut Terms)) -> Outcome {
     let mut terms = Terms::default();
     set(&mut terms);
-    world.send(body.with_terms(terms, FeatureLevel::SUPPORTED))
+    world.send(body.with_terms(terms))
 }
 
 fn send_as(world: &mut World, project: &str, body: CommandBody) -> Result<(), String> {
     check_change(Some(project), &world.state, world.subject, &body).map_err(|it| it.to_string())?;
-    world.expect(body.for_project(Some(project), FeatureLevel::SUPPORTED));
+    world.expect(body.for_project(Some(project)));
     Ok(())
 }
 
@@ -60,7 +60,7 @@ fn enters(world: &World, project: &str) -> bool {
 
 /// A node of `lab` that runs the system of its lessee `blue`.
 fn running(spec: DeploymentSpec) -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
     own(&mut world, "lab");
     lease(&mut world, "blue");
@@ -143,7 +143,7 @@ fn rebuild_between_two_leases_stays_the_last_lessees_unless_it_resets_the_drive(
 
 #[test]
 fn automatic_lease_ends_when_the_instance_names_another_project() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     enable_automatic_lessee(&mut world);
     start_instance(&mut world, "red");
     world.update(info("project_id", "blue")).unwrap();
@@ -226,12 +226,12 @@ fn write_of_a_project_that_has_just_lost_the_node_is_refused() {
     let mut world = running(deployment());
     let late = update(&world, info("configdrive", "blue's too"));
     lease(&mut world, "red");
-    world.send(late.for_project(Some("blue"), FeatureLevel::SUPPORTED)).unwrap_err();
+    world.send(late.for_project(Some("blue"))).unwrap_err();
 }
 
 #[test]
 fn automatic_lessee_needs_its_setting_and_ends_with_the_deployment() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     for lessee in ["", "red"] {
         start_instance(&mut world, "red");
         assert_eq!(world.node().spec.lessee, lessee);
@@ -244,7 +244,7 @@ fn automatic_lessee_needs_its_setting_and_ends_with_the_deployment() {
 
 #[test]
 fn automatic_lease_outlasts_a_failed_adoption_and_a_corrected_lessee() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     let body = update(&world, FieldChange::Lessee("red".to_owned()));
     send_with(&mut world, body, |it| it.automatic_lessee = Some(true)).unwrap();
     let adopt = ProvisionVerb::Adopt(Box::new(deployment()));
@@ -262,7 +262,7 @@ fn automatic_lease_outlasts_a_failed_adoption_and_a_corrected_lessee() {
 
 #[test]
 fn leftover_project_gets_no_lease_of_an_unrelated_deployment() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     enable_automatic_lessee(&mut world);
     world.update(info("project_id", "red")).unwrap();
     let verb = ProvisionVerb::Deploy(Box::new(deployment()));
@@ -276,12 +276,12 @@ fn leftover_project_gets_no_lease_of_an_unrelated_deployment() {
 #[test]
 fn lease_gets_nothing_that_was_made_for_a_third_project() {
     for (lessee, gets_it) in [("red", false), ("blue", true)] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         start_instance(&mut world, "blue");
         lease(&mut world, lessee);
         assert_eq!(enters(&world, lessee), gets_it);
 
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
         world.update(info("project_id", "blue")).unwrap();
         world.update(info("configdrive", "blue's")).unwrap();
@@ -292,7 +292,7 @@ fn lease_gets_nothing_that_was_made_for_a_third_project() {
 
 #[test]
 fn instance_is_refused_on_a_node_that_is_leased_to_another_project() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     lease(&mut world, "red");
     world.update(info("project_id", "blue")).unwrap();
     assert_eq!(check_instance(&world.state, world.node()), Ok(()));
@@ -305,7 +305,7 @@ fn instance_is_refused_on_a_node_that_is_leased_to_another_project() {
 
 #[test]
 fn request_for_a_project_on_the_sites_node_ends_with_its_allocation() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     let spec = Box::new(AllocationSpec { owner: "blue".to_owned(), ..Default::default() });
     let allocation = uuid::Uuid::max().into();
     world.expect(CommandBody::CreateAllocation { allocation, spec, node: Some(world.subject) });

@@ -23,7 +23,7 @@ fn token(world: &World, purpose: Purpose) -> String {
 }
 
 pub(crate) fn scenario() -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     deploy(&mut world, ramdisk());
     record_secret(&mut world, "first");
     observe(&mut world, Observation::UrlSecret { deployment: None, secret: "agent".to_owned() });

@@ -22,7 +22,7 @@ fn workload(deploys: usize) -> Workload {
 
 #[test]
 fn lessees_of_one_owner_take_turns() {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     let mut workload = workload(1);
     let nodes = [1, 2, 3, 4].map(|number| NodeId::new(Uuid::from_u128(100 + number)));
     for (node, lessee) in nodes.into_iter().zip(["red", "red", "red", "blue"]) {
@@ -64,7 +64,7 @@ fn request_waits_for_the_one_that_it_replaces_unless_that_is_soft() {
         (power(PowerTarget::Off), vec![power(PowerTarget::On)], true),
         (power(PowerTarget::SoftOff), vec![power(PowerTarget::Off)], false),
     ] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         let mut workload = workload(1);
         world.expect(first.clone());
         assert!(world.node().claim.is_some() || world.work());

@@ -35,7 +35,7 @@ impl World {
     /// A cluster with one conductor and one node, `n1`.
     pub(crate) fn new() -> Self {
         let mut world = Self {
-            state: State::initial(),
+            state: State::default(),
             history: Vec::new(),
             commands: Vec::new(),
             subject: node_id(),
@@ -43,7 +43,7 @@ impl World {
         };
         world.expect(CommandBody::InitialiseCluster {
             cluster_id: ClusterId::new(Uuid::nil()),
-            feature_level: FeatureLevel::default(),
+            feature_level: FeatureLevel::CURRENT,
         });
         world.register("c1", 1);
         world.expect(CommandBody::CreateNode {
@@ -76,12 +76,6 @@ impl World {
         world.settle();
         world.verb(ProvisionVerb::Provide).unwrap();
         world
-    }
-
-    /// Raises the cluster to the newest feature level.
-    pub(crate) fn upgraded(mut self) -> Self {
-        self.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::SUPPORTED });
-        self
     }
 
     pub(crate) fn update(&mut self, change: FieldChange) -> Outcome {
@@ -261,6 +255,12 @@ impl World {
             assert!(self.work(), "ran out of work before {step}");
         }
         self.report(StepReport::Started);
+    }
+
+    /// Records that the current step is about to stop the running system.
+    pub(crate) fn interrupt(&mut self) {
+        let plan = self.node().plan.as_ref().unwrap().id;
+        crate::node_record::observe(self, Observation::Interrupting(plan));
     }
 
     pub(crate) fn events(&self) -> impl Iterator<Item = &Event> {

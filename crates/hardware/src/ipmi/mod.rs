@@ -68,10 +68,6 @@ pub struct Machine {
     profile: Option<&'static Profile>,
 }
 
-// Version 0.2.0 had these traits. The scope's observer lacks them, but only receives reports.
-impl std::panic::UnwindSafe for Machine {}
-impl std::panic::RefUnwindSafe for Machine {}
-
 impl Ipmi {
     /// The machine that a node's `driver_info` names, by Ironic's keys: `ipmi_address`,
     /// `ipmi_port`, `ipmi_username`, `ipmi_password`, `ipmi_cipher_suite`, `ipmi_priv_level`, and

@@ -26,7 +26,6 @@ const OVERRIDE_READS: usize = 5;
 
 /// The settings that a boot of the agent changes. A medium's URL may hold a secret.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct SavedState {
     /// Whether the machine was running.
     pub is_on: bool,

@@ -20,7 +20,6 @@ static ENTRIES: Mutex<Option<Vec<Entry>>> = Mutex::new(None);
 
 /// One request.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Entry {
     /// The time at which it was sent.
     pub sent_at: Instant,

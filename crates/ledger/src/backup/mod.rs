@@ -21,7 +21,7 @@ use bessemer_domain::{EventHash, Revision, Timestamp, Tip};
 use serde::{Deserialize, Serialize};
 
 pub use self::read::{Damage, DamagedBackup, read_state, verify};
-pub use self::restore::{RestoreError, Restored, SoleMember, restore, restore_with};
+pub use self::restore::{RestoreError, Restored, SoleMember, restore};
 pub use self::survivor::Survivor;
 pub(crate) use self::write::write;
 use crate::{MemberAddress, MemberId};

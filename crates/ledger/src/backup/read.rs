@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+use bessemer_domain::migrate::Reader;
 use bessemer_domain::{ChainVerifier, Revision, State, Tip};
 use sha2::{Digest, Sha256};
 
@@ -71,7 +72,7 @@ pub fn verify(path: &Path) -> Result<Header, DamagedBackup> {
 /// # Errors
 /// As [`verify`].
 pub fn read_state(path: &Path) -> Result<(Header, State), DamagedBackup> {
-    read(path, |_| Ok(()))
+    read(path, |_| Ok(())).map(|(header, reader)| (header, reader.into_state()))
 }
 
 /// Verifies a backup, and passes its events to `take` in order. They can be trusted only once this
@@ -79,7 +80,7 @@ pub fn read_state(path: &Path) -> Result<(Header, State), DamagedBackup> {
 pub(super) fn read<E: From<DamagedBackup>>(
     path: &Path,
     mut take: impl FnMut(Vec<StoredEvent>) -> Result<(), E>,
-) -> Result<(Header, State), E> {
+) -> Result<(Header, Reader), E> {
     let damaged = |damage| DamagedBackup { path: path.to_owned(), damage };
     let (header, mut lines) = open(path).map_err(damaged)?;
     let mut chain = ChainVerifier::after(header.after.unwrap_or_default());
@@ -191,12 +192,12 @@ impl<R: BufRead> Lines<R> {
         Ok(StoredEvent { revision, record, hash })
     }
 
-    fn state(&mut self, tip: Tip) -> Result<State, Damage> {
+    fn state(&mut self, tip: Tip) -> Result<Reader, Damage> {
         // Only a real backup gets here, and its state grows with the fleet.
         let line = self.next(usize::MAX, || "the state".to_owned())?;
         self.digest(&line);
         let refuse = |reason: String| Damage::State { line: self.line, reason };
-        let state = State::decode(&line).map_err(|error| refuse(error.to_string()))?;
+        let state = Reader::decode(&line).map_err(|error| refuse(error.to_string()))?;
         if state.tip() != tip {
             return Err(refuse("it does not match the last event".to_owned()));
         }

@@ -16,6 +16,7 @@ use super::Header;
 use super::read::{DamagedBackup, read, verify};
 use crate::change::check_address;
 use crate::data_dir::{self, RESTORING};
+use crate::machine::old_level;
 use crate::raft::{LogId, SnapshotMeta, StoredMembership};
 use crate::standing::{MemberIdentity, history_of};
 use crate::store::{FILE_BYTES, Store};
@@ -52,8 +53,8 @@ pub enum RestoreError {
     Io { path: PathBuf, source: io::Error },
     #[error("cannot fill the event store")]
     Store(#[from] StoreError),
-    /// The member's record could not be written.
-    #[error("cannot open the new directory")]
+    /// The data cannot be opened or converted.
+    #[error(transparent)]
     Open(#[from] OpenError),
 }
 
@@ -66,24 +67,12 @@ pub struct SoleMember<'a> {
 }
 
 /// Restores a backup into `dir`, for a one-member cluster. No member can start there until the
-/// restore is complete. Blocking. `actor` is recorded in the event history.
+/// restore is complete. Blocking. `actor` is recorded in the event history. The data of an earlier
+/// release is converted, and `changes` are then applied to the site.
 ///
 /// # Errors
 /// If the backup is damaged, the directory is not empty, or a write fails.
 pub fn restore(
-    backup: &Path,
-    dir: &Path,
-    member: SoleMember<'_>,
-    actor: &str,
-) -> Result<Restored, RestoreError> {
-    restore_with(backup, dir, member, actor, Vec::new())
-}
-
-/// As [`restore`], and applies `changes` to the site before any member can start.
-///
-/// # Errors
-/// As [`restore`].
-pub fn restore_with(
     backup: &Path,
     dir: &Path,
     member: SoleMember<'_>,
@@ -150,14 +139,20 @@ pub(super) fn fill(
 ) -> Result<Restored, RestoreError> {
     let store = Store::open(dir, CACHE_BYTES, FILE_BYTES)?;
     store.skip_to(dropped)?;
-    let (header, mut state) =
+    let (header, reader) =
         read(backup, |events| store.add_received(&events).map_err(RestoreError::from))?;
     let restoration = RestorationId::new(Uuid::new_v4());
-    store.add(state.restore(restoration, now(), actor))?;
-    let change = (!changes.is_empty()).then_some(CommandBody::ChangeSite { changes });
-    let level =
-        change.as_ref().map(CommandBody::feature_level).filter(|it| *it > state.feature_level());
-    for body in level.map(|to| CommandBody::RaiseFeatureLevel { to }).into_iter().chain(change) {
+    old_level(reader.level())?;
+    let from_revision = reader.tip().revision;
+    let (mut state, raised) = reader.convert(CommandId::new(Uuid::new_v4()), now(), actor);
+    store.add(raised.into_iter().chain([state.restore(
+        restoration,
+        from_revision,
+        now(),
+        actor,
+    )]))?;
+    if !changes.is_empty() {
+        let body = CommandBody::ChangeSite { changes };
         let (outcome, events) = state.apply(&Command {
             id: CommandId::new(Uuid::new_v4()),
             fingerprint: 0,

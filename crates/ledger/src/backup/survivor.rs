@@ -13,13 +13,18 @@ use tokio_util::task::TaskTracker;
 
 use super::restore::{fill, move_up};
 use super::{RestoreError, Restored, SoleMember};
+use crate::conversion::local;
+use crate::conversion::staged::{self, Unapplied};
 use crate::data_dir::RESTORING;
 use crate::ledger::open::open_storage;
 use crate::log::LogStore;
-use crate::machine::{StateMachine, check_supported};
-use crate::store::Store;
+use crate::machine::StateMachine;
+use crate::store::{Store, interrupted};
 use crate::view::View;
-use crate::{Config, MemberAddress, MemberId, OpenError, recovery, standing};
+use crate::{Config, MemberAddress, MemberId, OpenError, StoreError, recovery, standing};
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use std::os::unix::fs::OpenOptionsExt;
 
 /// Holds the new data until it is complete. Unlike [`RESTORING`], it leaves the old data usable, so
 /// an interrupted recovery can be repeated.
@@ -55,7 +60,6 @@ impl Survivor {
         let (store, log) =
             open_storage(&Config::new(id, dir, BTreeMap::new()), in_use.token()).await?;
         let (mut machine, views) = StateMachine::open(Arc::clone(&store), in_use.token())?;
-        views.view.look(check_supported)?;
         recovery::recover(log.clone(), &mut machine, &store, &views.view).await?;
         let (_, membership) = machine.applied_state().await.map_err(failed)?;
         let members = membership.nodes().map(|(id, member)| (*id, member.clone())).collect();
@@ -92,9 +96,7 @@ impl Survivor {
         let removed =
             || OpenError::Config { reason: format!("member {} was removed or retired", self.id) };
         let (id, MemberAddress { address }) = own.ok_or_else(removed)?;
-        self.export(backup)
-            .await
-            .map_err(|source| RestoreError::Io { path: backup.to_owned(), source })?;
+        let unapplied = self.export(backup).await?;
         let dropped = super::verify(backup)?.after.unwrap_or_default();
         let dir = self.dir.clone();
         let failed = |source| RestoreError::Io { path: dir.clone(), source };
@@ -110,6 +112,7 @@ impl Survivor {
         }
         self.close().await.map_err(failed)?;
         let restored = restored?;
+        staged::keep_unapplied(&building, &unapplied).map_err(failed)?;
         let built = dir.join(RESTORING);
         fs::rename(&building, &built)
             .and_then(|()| File::open(&dir)?.sync_all())
@@ -131,24 +134,38 @@ impl Survivor {
         crate::data_dir::give_to_owner(&dir, &fs::metadata(&dir)?)
     }
 
-    async fn export(&mut self, path: &Path) -> io::Result<()> {
-        use std::os::unix::fs::OpenOptionsExt;
-        let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-        // A truncated file would look like a backup, and keep a full disk full.
-        self.write_backup(file).await.inspect_err(|_| drop(fs::remove_file(path)))
-    }
-
-    async fn write_backup(&mut self, mut file: File) -> io::Result<()> {
-        let last = self.log.get_log_state().await?.last_log_id;
-        recovery::apply_through(&mut self.log, &mut self.machine, last).await?;
+    /// Returns the commands that a conversion could not apply.
+    async fn export(&mut self, path: &Path) -> Result<Vec<Unapplied>, RestoreError> {
+        let failed = |source| RestoreError::Io { path: path.to_owned(), source };
+        let last = self.log.get_log_state().await.map_err(failed)?.last_log_id;
+        recovery::apply_through(&mut self.log, &mut self.machine, last).await.map_err(failed)?;
+        let (state, unstored, unapplied) = if self.view.reached().unconverted.is_some() {
+            // The lost members may have answered any command of the tail, so it is decided.
+            let converted =
+                local::fold(&self.store, &self.log, last)?.convert(&self.store, self.id)?;
+            (converted.state, converted.events, converted.unapplied)
+        } else {
+            (self.view.state(), Vec::new(), Vec::new())
+        };
         let slices =
-            super::write(Arc::clone(&self.store), self.view.state(), self.id, self.members.clone());
-        let mut slices = slices.ok_or_else(|| io::Error::other("the member has no history"))?;
-        while let Some(slice) = slices.try_next().await.map_err(io::Error::other)? {
-            file.write_all(&slice)?;
-        }
-        file.sync_all()
+            super::write(Arc::clone(&self.store), state, unstored, self.id, self.members.clone());
+        let slices = slices.ok_or_else(|| failed(io::Error::other("the member has no history")))?;
+        let file =
+            File::options().write(true).create_new(true).mode(0o600).open(path).map_err(failed)?;
+        // A truncated file would look like a backup, and keep a full disk full.
+        save(slices, file).await.inspect_err(|_| drop(fs::remove_file(path))).map_err(failed)?;
+        Ok(unapplied)
     }
+}
+
+async fn save(
+    mut slices: BoxStream<'_, Result<Bytes, StoreError>>,
+    mut file: File,
+) -> io::Result<()> {
+    while let Some(slice) = slices.try_next().await.map_err(io::Error::other)? {
+        file.write_all(&slice)?;
+    }
+    file.sync_all()
 }
 
 /// Removes the log, and all that `building` replaces. Files of the operator stay.
@@ -156,7 +173,9 @@ fn remove_old_data(dir: &Path, building: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
-        if ["log", "log-end", crate::catch_up::FILE].iter().all(|it| name != *it)
+        if ["log", "log-end", crate::catch_up::FILE, interrupted::FILE, staged::DIR]
+            .iter()
+            .all(|it| name != *it)
             && !building.join(&name).exists()
         {
             continue;

@@ -3,7 +3,7 @@
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
-use bessemer_domain::{State, Tip};
+use bessemer_domain::{EventHash, Revision, SealedEvent, State, Tip};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -26,10 +26,11 @@ const SLICES_WAITING_MAX: usize = 8;
 const EVENTS_AT_ONCE_MAX: usize = 1024;
 
 /// Streams a backup of `state` and the retained events up to it; `None` until the cluster has an
-/// id.
+/// id. `unstored` are its last events, if the store lacks them.
 pub(crate) fn write(
     store: Arc<Store>,
     state: State,
+    unstored: Vec<SealedEvent>,
     member_id: MemberId,
     members: Vec<(MemberId, MemberAddress)>,
 ) -> Option<BoxStream<'static, Result<Bytes, StoreError>>> {
@@ -50,7 +51,7 @@ pub(crate) fn write(
     let (slices, written) = mpsc::channel(SLICES_WAITING_MAX);
     let writing = tokio::task::spawn_blocking(move || {
         let sink = Sink { slices, sha256: Sha256::new() };
-        write_all(&store, &state, &header, BufWriter::with_capacity(SLICE_BYTES, sink))
+        write_all(&store, &state, &unstored, &header, BufWriter::with_capacity(SLICE_BYTES, sink))
     });
     // End the stream with any error, so that a partial backup is not mistaken for a complete one.
     let end = writing.map(|ended| match ended {
@@ -82,14 +83,16 @@ impl From<io::Error> for Failed {
 fn write_all(
     store: &Store,
     state: &State,
+    unstored: &[SealedEvent],
     header: &Header,
     mut out: BufWriter<Sink>,
 ) -> Result<(), Failed> {
     serde_json::to_writer(&mut out, header).map_err(io::Error::from)?;
     out.write_all(b"\n")?;
     let mut after = header.after.unwrap_or_default().revision;
-    while after < header.revision {
-        let events = store.events(after, header.revision, EVENTS_AT_ONCE_MAX);
+    let stored = Revision(header.revision.0 - unstored.len() as u64);
+    while after < stored {
+        let events = store.events(after, stored, EVENTS_AT_ONCE_MAX);
         let events = events.map_err(Failed::Store)?;
         let Some(last) = events.last() else {
             return Err(Failed::Store(StoreError::Corrupt {
@@ -100,11 +103,10 @@ fn write_all(
         };
         after = last.revision;
         for event in &events {
-            write!(out, "{} ", event.hash)?;
-            out.write_all(&event.record)?;
-            out.write_all(b"\n")?;
+            write_event(&mut out, event.hash, &event.record)?;
         }
     }
+    unstored.iter().try_for_each(|event| write_event(&mut out, event.hash, &event.bytes))?;
     serde_json::to_writer(&mut out, state).map_err(io::Error::from)?;
     out.write_all(b"\n")?;
     let mut sink = out.into_inner().map_err(io::IntoInnerError::into_error)?;
@@ -113,6 +115,12 @@ fn write_all(
     trailer.push(b'\n');
     sink.send(trailer.into())?;
     Ok(())
+}
+
+fn write_event(out: &mut impl Write, hash: EventHash, record: &[u8]) -> io::Result<()> {
+    write!(out, "{hash} ")?;
+    out.write_all(record)?;
+    out.write_all(b"\n")
 }
 
 /// Hashes the written bytes, and sends them to the stream.

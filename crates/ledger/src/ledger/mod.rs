@@ -28,8 +28,8 @@ use crate::route::{Leader, Route};
 use crate::standing::{Admission, MemberIdentity};
 use crate::store::{Store, StoredEvent};
 use crate::{
-    Change, ChangeError, Changed, MemberStatus, ProposeError, ReadError, SnapshotError, Status,
-    StoreError, WatchError, backup,
+    Change, ChangeError, Changed, MemberId, MemberStatus, PendingConversion, ProposeError,
+    ReadError, SnapshotError, Status, StoreError, WatchError, backup,
 };
 
 /// Shorter than the clients' timeout for one attempt.
@@ -60,6 +60,8 @@ pub struct Ledger {
     identity: MemberIdentity,
     views: Views,
     leadership: watch::Receiver<bool>,
+    /// The voters that a conversion waits for.
+    missing: watch::Receiver<Vec<MemberId>>,
     propose_timeout: Duration,
     tasks: TaskTracker,
     stopping: CancellationToken,
@@ -81,12 +83,7 @@ impl Ledger {
     /// proposal is too large, or this member has stopped.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Proposed, ProposeError> {
         self.named().await?;
-        let level = self.look(State::feature_level);
-        if let Some(needed) = commands.iter().map(|it| it.body.feature_level()).max()
-            && needed > level
-        {
-            return Err(ProposeError::NotYetSupported { needed, level });
-        }
+
         let commands = commands.into_iter().map(Encoded::new).collect();
         // Boxed as `dyn`, here and in `catch_up`: the compiler would otherwise prove for every
         // request handler that the futures of the gRPC client inside are `Send`.
@@ -102,7 +99,7 @@ impl Ledger {
         }
     }
 
-    /// On the leader, writes the addresses of [`Options::members_moved`] to the log. Returns whether
+    /// On the leader, writes the addresses of [`crate::Config::members_moved`] to the log. Returns whether
     /// the log has them.
     pub async fn record_move(&self) -> bool {
         self.changer.record_move().boxed().await
@@ -279,7 +276,7 @@ impl Ledger {
             let membership = metrics.membership_config.membership();
             membership.nodes().map(|(id, member)| (*id, member.clone())).collect()
         };
-        Ok(backup::write(Arc::clone(&self.store), state, self.route.member_id, members))
+        Ok(backup::write(Arc::clone(&self.store), state, Vec::new(), self.route.member_id, members))
     }
 
     /// This member's view of the cluster.
@@ -288,7 +285,22 @@ impl Ledger {
         let metrics = self.route.raft.metrics();
         let metrics = metrics.borrow_watched();
         let leader = self.route.present_leader(&metrics);
-        Status::new(&metrics, leader, &self.identity.admission().borrow())
+        let conversion = self.views.view.reached().unconverted.map(|it| PendingConversion {
+            level: it.level,
+            missing: self.missing.borrow().clone(),
+        });
+        Status::new(&metrics, leader, &self.identity.admission().borrow(), conversion)
+    }
+
+    /// Whether the data is an earlier release's. The state has only the site until it is converted.
+    #[must_use]
+    pub fn is_unconverted(&self) -> bool {
+        self.views.view.reached().unconverted.is_some()
+    }
+
+    /// Waits until the data is not an earlier release's, or the member has stopped.
+    pub async fn converted(&self) {
+        self.views.view.until(|reached| reached.unconverted.is_none()).await;
     }
 
     /// The leader's view of the members, or the local view if the leader does not respond.
@@ -349,7 +361,17 @@ impl Ledger {
         self.ledger_thread.serve(serving)
     }
 
-    /// Shuts down gracefully. Acknowledged writes are durable even without this call.
+    /// Takes a snapshot, so that the next start has nothing to replay or to fold, and shuts down.
+    pub async fn close(self) {
+        if self.views.view.reached().is_named
+            && let Err(error) = self.snapshot().await
+        {
+            tracing::warn!(%error, "stopping without a new snapshot");
+        }
+        self.shutdown().await;
+    }
+
+    /// Stops Raft and all tasks. Acknowledged writes are durable even without this call.
     pub async fn shutdown(self) {
         self.stopping.cancel();
         self.tasks.close();

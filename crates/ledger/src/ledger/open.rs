@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bessemer_domain::{FeatureLevel, State};
+use bessemer_domain::State;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::storage::RaftLogStorage;
@@ -12,10 +12,11 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Ledger;
 use crate::catch_up::CatchUp;
+use crate::conversion::Converter;
 use crate::form::{Bootstrap, Leadership};
 use crate::home::LedgerThread;
 use crate::log::LogStore;
-use crate::machine::{StateMachine, check_supported};
+use crate::machine::StateMachine;
 use crate::membership::Changer;
 use crate::network::{
     Clients, Dialler, MESSAGE_BYTES_MAX, Network, PeerService, RaftServiceServer,
@@ -27,10 +28,12 @@ use crate::recovery::recover;
 use crate::removal::Removal;
 use crate::route::Route;
 use crate::standing::{MemberIdentity, history_of};
-use crate::store::Store;
-use crate::upgrade::Upgrade;
+use crate::store::{Store, interrupted};
 use crate::view::View;
-use crate::{Config, OpenError, Options, data_dir};
+use crate::{Config, OpenError, data_dir};
+use tokio::sync::watch;
+
+type Adjust = Box<dyn FnOnce(&State, &mut Config) + Send>;
 
 impl Ledger {
     /// Opens this member's log and store, and starts Raft. Mount the returned service on the
@@ -40,38 +43,20 @@ impl Ledger {
     /// A member without data queries its configured peers. If all are new, the one with the lowest
     /// id bootstraps the cluster. If a cluster exists, the member waits to be added.
     ///
+    /// `adjust` fits the timeouts to the stored state, before Raft starts.
+    ///
     /// # Errors
     /// If the configuration is invalid, stored data is damaged, or the directory is unusable, in
     /// use or another member's.
-    pub async fn open(config: Config) -> Result<(Self, RaftServiceServer), OpenError> {
-        Self::open_with_level_limit(config, |_| FeatureLevel::SUPPORTED).await
-    }
-
-    /// As [`Self::open`]. While this member leads, it raises the feature level no higher than `limit` returns.
-    ///
-    /// # Errors
-    /// As [`Self::open`].
-    pub async fn open_with_level_limit(
+    pub async fn open(
         config: Config,
-        limit: impl Fn(&State) -> FeatureLevel + Send + Sync + 'static,
-    ) -> Result<(Self, RaftServiceServer), OpenError> {
-        Self::open_with(config, Options { level_limit: Box::new(limit), ..Options::default() })
-            .await
-    }
-
-    /// As [`Self::open`], with options.
-    ///
-    /// # Errors
-    /// As [`Self::open`].
-    pub async fn open_with(
-        config: Config,
-        options: Options,
+        adjust: impl FnOnce(&State, &mut Config) + Send + 'static,
     ) -> Result<(Self, RaftServiceServer), OpenError> {
         config.check()?;
         let thread = |source: std::io::Error| OpenError::Raft { reason: source.to_string() };
         let ledger_thread = Arc::new(LedgerThread::start().map_err(thread)?);
         ledger_thread
-            .spawn(Self::open_boxed(config, Arc::clone(&ledger_thread), options))
+            .spawn(Self::open_boxed(config, Arc::clone(&ledger_thread), Box::new(adjust)))
             .await
             .map_err(|lost| thread(lost.into()))?
     }
@@ -82,32 +67,35 @@ impl Ledger {
     fn open_boxed(
         config: Config,
         ledger_thread: Arc<LedgerThread>,
-        options: Options,
+        adjust: Adjust,
     ) -> BoxFuture<'static, Result<(Self, RaftServiceServer), OpenError>> {
-        Self::open_at(config, ledger_thread, options).boxed()
+        Self::open_at(config, ledger_thread, adjust).boxed()
     }
 
     #[expect(clippy::too_many_lines, reason = "the one place that sees every part")]
     async fn open_at(
         mut config: Config,
         ledger_thread: Arc<LedgerThread>,
-        options: Options,
+        adjust: Adjust,
     ) -> Result<(Self, RaftServiceServer), OpenError> {
         let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
         let (store, log) = open_storage(&config, tasks.token()).await?;
         let (mut machine, views) = StateMachine::open(Arc::clone(&store), tasks.token())?;
-        views.view.look(check_supported)?;
+        if views.view.reached().unconverted.is_some() && !log.was_closed() {
+            interrupted::mark(&config.data_dir)
+                .map_err(|source| OpenError::DataDir { path: config.data_dir.clone(), source })?;
+        }
         let identity = MemberIdentity::open(&config.data_dir, config.member_id)?;
         recover(log.clone(), &mut machine, &store, &views.view).await?;
-        views.view.look(|state| (options.adjust)(state, &mut config));
+        views.view.look(|state| adjust(state, &mut config));
         config.check()?;
-        views.view.look(|state| identity.expect_cluster(options.cluster_id, state));
+        views.view.look(|state| identity.expect_cluster(config.cluster_id, state));
         let data_dir = |source| OpenError::DataDir { path: config.data_dir.clone(), source };
         if let Some(history) = views.view.look(history_of) {
             identity.store_history(&history).map_err(data_dir)?;
         }
         let moved = crate::network::Moved::default();
-        if options.members_moved {
+        if config.members_moved {
             moved.send_replace(config.members.clone());
         }
         let dialler = Dialler {
@@ -129,7 +117,7 @@ impl Ledger {
         let catch_up = CatchUp::begin(&config.data_dir, is_empty).map_err(data_dir)?;
         let mut raft_config = config.raft()?;
         Arc::make_mut(&mut raft_config).enable_elect = catch_up.is_none();
-        let raft = Raft::new(config.member_id, raft_config, network, log, machine)
+        let raft = Raft::new(config.member_id, raft_config, network, log.clone(), machine)
             .await
             .map_err(|fatal| OpenError::Raft { reason: fatal.to_string() })?;
         if matches!(raft.is_initialized().await, Ok(true)) {
@@ -155,20 +143,22 @@ impl Ledger {
         let formation = Bootstrap {
             route: route.clone(),
             members: config.members,
-            cluster_id: options.cluster_id,
+            cluster_id: config.cluster_id,
             view: views.view.clone(),
             leadership: led.clone(),
             proposer: proposer.clone(),
             identity: identity.clone(),
         };
-        let upgrade = Upgrade {
-            limit: options.level_limit,
+        let (missing, missing_voters) = watch::channel(Vec::new());
+        let converter = Converter {
             route: route.clone(),
             view: views.view.clone(),
-            leadership: led.clone(),
-            proposer: proposer.clone(),
+            store: Arc::clone(&store),
+            log,
+            identity: identity.clone(),
+            missing,
         };
-        tasks.spawn(upgrade.run(stopping.clone()));
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(converter.run()));
         tasks.spawn(packer.run(stopping.clone()));
         tasks.spawn(confirmer.run(stopping.clone()));
         tasks.spawn(leadership.run(stopping.clone()));
@@ -201,6 +191,7 @@ impl Ledger {
             identity,
             views,
             leadership: led,
+            missing: missing_voters,
             propose_timeout: config.propose_timeout,
             tasks,
             stopping,

@@ -11,6 +11,9 @@ use crate::raft::{EntryPayload, LogId, Vote};
 pub(super) struct Index {
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
+    /// Whether the last batch that was loaded has only commit records. These wait for the next
+    /// flush, so only the closing of the log writes such a batch.
+    pub(super) was_closed: bool,
     pub(super) purged: Option<LogId>,
     slots: VecDeque<Slot>,
     /// Slots before this one have no payload in memory.
@@ -34,6 +37,7 @@ impl Index {
         Self {
             vote: None,
             committed: None,
+            was_closed: false,
             purged: None,
             slots: VecDeque::new(),
             uncached: 0,

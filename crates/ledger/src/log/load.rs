@@ -122,8 +122,11 @@ fn numbers(disk: &dyn Disk) -> io::Result<Vec<u64>> {
 fn replay(found: &Found, before_end: Option<u64>, index: &mut Index) -> io::Result<()> {
     let number = found.segment.number;
     for batch in &found.batches {
+        index.was_closed = true;
         for record in records(&found.content[batch.clone()]) {
-            match record.map_err(|error| located(&segment::name(number), &error))? {
+            let record = record.map_err(|error| located(&segment::name(number), &error))?;
+            index.was_closed &= matches!(record, Record::Commit { .. });
+            match record {
                 Record::Vote(vote) => index.vote = Some(vote),
                 Record::Truncate { from } => index.truncate(from),
                 Record::Purge { upto } => index.purge(upto),

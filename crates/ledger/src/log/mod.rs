@@ -87,6 +87,16 @@ impl LogStore {
         self.shared.has_mark
     }
 
+    /// Whether the log is known to have been closed in order before it was opened.
+    pub(crate) fn was_closed(&self) -> bool {
+        self.shared.wal.look(|index| index.was_closed)
+    }
+
+    /// The first entries in `start..end`; at least one, if any exists.
+    pub(crate) fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.with_path(self.shared.wal.read(start, end, READ_BYTES_MAX))
+    }
+
     /// The log's directory.
     pub(crate) fn dir(&self) -> &Path {
         &self.shared.dir
@@ -133,7 +143,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.with_path(self.shared.wal.read(start, end, READ_BYTES_MAX))
+        self.read(start, end)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

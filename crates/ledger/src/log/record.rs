@@ -29,6 +29,8 @@ const FOLLOWS: u8 = 6;
 const KIND_BLANK: u8 = 0;
 const KIND_COMMANDS: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
+/// Earlier releases refuse to open a log with this kind, and so never vote with converted data.
+const KIND_CONVERSION: u8 = 3;
 
 #[derive(Debug)]
 pub(super) enum Record {
@@ -187,7 +189,10 @@ impl Fields<'_> {
 pub(crate) fn payload_parts(payload: &EntryPayload) -> io::Result<(u8, Bytes)> {
     Ok(match payload {
         EntryPayload::Blank => (KIND_BLANK, Bytes::new()),
-        EntryPayload::Normal(batch) => (KIND_COMMANDS, batch.as_bytes().clone()),
+        EntryPayload::Normal(batch) => {
+            let kind = if batch.conversion().is_some() { KIND_CONVERSION } else { KIND_COMMANDS };
+            (kind, batch.as_bytes().clone())
+        }
         EntryPayload::Membership(membership) => {
             (KIND_MEMBERSHIP, serde_json::to_vec(membership).map_err(io::Error::other)?.into())
         }
@@ -198,7 +203,7 @@ pub(crate) fn payload_parts(payload: &EntryPayload) -> io::Result<(u8, Bytes)> {
 pub(crate) fn payload_from_parts(kind: u8, body: Bytes) -> io::Result<EntryPayload> {
     match kind {
         KIND_BLANK => Ok(EntryPayload::Blank),
-        KIND_COMMANDS => Ok(EntryPayload::Normal(Batch::from_bytes(body))),
+        KIND_COMMANDS | KIND_CONVERSION => Ok(EntryPayload::Normal(Batch::from_bytes(body))),
         KIND_MEMBERSHIP => {
             serde_json::from_slice(&body).map(EntryPayload::Membership).map_err(io::Error::other)
         }

@@ -1,6 +1,8 @@
 //! Raft's messages to and from protocol buffers.
 
+use bessemer_domain::{EventHash, Revision};
 use bessemer_proto::raft::v1 as pb;
+use bytes::Bytes;
 use openraft::alias::LogIdOf;
 use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
@@ -11,6 +13,7 @@ use tonic::Status;
 use crate::MemberId;
 use crate::log::{payload_from_parts, payload_parts};
 use crate::raft::{Entry, LogId, TypeConfig, Vote};
+use crate::store::StoredEvent;
 
 fn invalid(what: &str, reason: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("{what}: {reason}"))
@@ -116,4 +119,26 @@ pub(super) fn appended_from_pb(
         Some(Answer::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote_from_pb(vote)))),
         None => Err(invalid("result", "is absent")),
     }
+}
+
+pub(super) fn events_to_pb(events: Vec<StoredEvent>) -> pb::StoredEvents {
+    let to_pb = |event: StoredEvent| pb::StoredEvent {
+        revision: event.revision.0,
+        record: event.record,
+        hash: Bytes::copy_from_slice(&event.hash.0),
+    };
+    pb::StoredEvents { events: events.into_iter().map(to_pb).collect() }
+}
+
+pub(crate) fn events_from_pb(events: pb::StoredEvents) -> Result<Vec<StoredEvent>, Status> {
+    let from_pb = |event: pb::StoredEvent| {
+        let hash = <[u8; 32]>::try_from(event.hash.as_ref())
+            .map_err(|_| Status::invalid_argument("an event's hash must have 32 bytes"))?;
+        Ok(StoredEvent {
+            revision: Revision(event.revision),
+            record: event.record,
+            hash: EventHash(hash),
+        })
+    };
+    events.events.into_iter().map(from_pb).collect()
 }

@@ -1,10 +1,12 @@
 //! Metadata on every message between members, which lets the wrong recipient reject it.
 //!
 //! An address may have passed to another member. After a restore, old members may also still be
-//! running, with the same cluster id but a different history.
+//! running, with the same cluster id but a different history. Members of different feature levels
+//! would decide commands differently.
 
+use bessemer_domain::FeatureLevel;
 use tokio::sync::watch;
-use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
@@ -13,8 +15,11 @@ use crate::MemberId;
 /// The recipient's member id.
 const TO: &str = "x-bessemer-to-member";
 
-/// The sender's history id; absent until it has one.
+/// The sender's history id or [`NO_HISTORY`], then [`AT_LEVEL`] and its feature level. Versions up to
+/// 0.4.0 expect only the id, and so reject the messages of later ones. Their error quotes this value.
 const HISTORY: &str = "x-bessemer-history";
+const NO_HISTORY: &str = "none";
+const AT_LEVEL: &str = " at feature level ";
 
 /// Adds the metadata to messages for member `to`.
 #[derive(Debug, Clone)]
@@ -27,38 +32,43 @@ impl Interceptor for Envelope {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let metadata = request.metadata_mut();
         metadata.insert(TO, MetadataValue::from(self.to.0));
-        if let Some(history) = value(&self.history) {
-            metadata.insert(HISTORY, history);
-        }
+        let value = format!(
+            "{}{AT_LEVEL}{}",
+            self.history.borrow().as_deref().unwrap_or(NO_HISTORY),
+            FeatureLevel::CURRENT
+        );
+        let value = MetadataValue::try_from(value)
+            .map_err(|_| Status::internal("the history id is not text"))?;
+        metadata.insert(HISTORY, value);
         Ok(request)
     }
 }
 
-/// Rejects a message that is meant for another member or history.
+/// Rejects a message that is meant for another member, feature level or history.
 pub(super) fn check(
     metadata: &MetadataMap,
     me: MemberId,
     history: &watch::Receiver<Option<String>>,
 ) -> Result<(), Status> {
     let to = metadata.get(TO).and_then(|to| to.to_str().ok()?.parse().ok()).map(MemberId);
-    if to.is_some_and(|to| to != me) {
+    if to != Some(me) {
         return Err(Status::failed_precondition(format!("this is member {me}")));
     }
-    match (value(history), metadata.get(HISTORY)) {
-        (Some(ours), Some(theirs)) if ours != theirs => Err(Status::failed_precondition(format!(
-            "member {me} has history {}, not {}: it belongs to another cluster, or to this one before it was restored",
-            ours.to_str().unwrap_or_default(),
-            theirs.to_str().unwrap_or_default(),
-        ))),
+    let theirs = metadata.get(HISTORY).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let (theirs, level) = theirs.split_once(AT_LEVEL).unwrap_or_default();
+    if level.parse() != Ok(FeatureLevel::CURRENT.0) {
+        return Err(Status::failed_precondition(format!(
+            "member {me} runs version {}, and works only with members of feature level {}; run `bessemer cluster upgrade`",
+            env!("CARGO_PKG_VERSION"),
+            FeatureLevel::CURRENT
+        )));
+    }
+    match &*history.borrow() {
+        Some(ours) if theirs != NO_HISTORY && ours != theirs => {
+            Err(Status::failed_precondition(format!(
+                "member {me} has history {ours}, not {theirs}: it belongs to another cluster, or to this one before it was restored"
+            )))
+        }
         _ => Ok(()),
     }
-}
-
-/// Whether the sender is a member, and therefore applies the log too.
-pub(super) fn is_from_member(metadata: &MetadataMap) -> bool {
-    metadata.contains_key(TO)
-}
-
-fn value(history: &watch::Receiver<Option<String>>) -> Option<MetadataValue<Ascii>> {
-    MetadataValue::try_from(history.borrow().as_ref()?).ok()
 }

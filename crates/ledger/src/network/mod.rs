@@ -8,7 +8,6 @@ mod piggyback;
 mod replicate;
 mod send_snapshot;
 mod service;
-mod vote;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,7 +24,7 @@ use tonic::Status;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
-pub(crate) use self::convert::{from_message, to_message};
+pub(crate) use self::convert::{events_from_pb, from_message, to_message};
 use self::envelope::Envelope;
 pub(crate) use self::piggyback::Awaited;
 use self::replicate::Connection;

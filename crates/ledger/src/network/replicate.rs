@@ -1,7 +1,7 @@
 //! The client side of Raft's RPCs to one peer.
 
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt};
@@ -24,11 +24,10 @@ use tonic::{Code, Request, Status};
 use super::convert::{append_to_pb, appended_from_pb, from_message, to_message};
 use super::heartbeat::Heartbeats;
 use super::piggyback::{Awaited, LINGER, piggybacked};
-use super::vote::VoteMessage;
 use super::{BadAddress, Client, Network, send_snapshot, within};
-use crate::MemberId;
 use crate::raft::{TypeConfig, Vote};
 use crate::store::{SnapshotFile, Store};
+use crate::{MemberId, conversion};
 
 /// openraft can retry a refused connection without a pause, and logs each attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -130,7 +129,6 @@ impl NetVote<TypeConfig> for Connection {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let request = VoteMessage::from(request);
         self.ask(&request, |mut client, message| async move { client.vote(message).await }).await
     }
 
@@ -172,6 +170,7 @@ impl NetStreamAppend<TypeConfig> for Connection {
             let target = self.target;
             let mut client = self.client()?;
             let input = piggybacked(input, self.awaited.clone(), LINGER);
+            let input = with_conversions(input, client.clone(), Arc::downgrade(&self.store));
             // An encoding error ends the stream. Raft notices the missing response, and opens a new
             // one.
             let requests = input.map(append_to_pb).scan((), move |(), encoded| {
@@ -203,6 +202,36 @@ impl NetStreamAppend<TypeConfig> for Connection {
         }
         .boxed()
     }
+}
+
+/// Sends the result of a conversion before its entry, so that each member with the entry has it. A
+/// failure ends the stream, and Raft opens a new one.
+fn with_conversions(
+    requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
+    client: Client,
+    store: Weak<Store>,
+) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static {
+    requests.scan((), move |(), request| {
+        let conversions: Vec<_> = request.entries.iter().filter_map(conversion::of_entry).collect();
+        if conversions.is_empty() {
+            return futures::future::ready(Some(request)).left_future();
+        }
+        let (client, store) = (client.clone(), store.upgrade());
+        let send = async move {
+            for conversion in conversions {
+                if let Err(status) =
+                    send_snapshot::send_conversion(client.clone(), store.as_ref()?, conversion)
+                        .await
+                {
+                    tracing::warn!(reason = status.message(), "the converted data was not sent");
+                    tokio::time::sleep(RETRY_DELAY).await;
+                    return None;
+                }
+            }
+            Some(request)
+        };
+        send.boxed().right_future()
+    })
 }
 
 impl NetSnapshot<TypeConfig> for Connection {

@@ -1,6 +1,7 @@
-//! Sends a snapshot: first the events that the peer lacks, then the state. The peer ends up with
-//! this member's whole retained history.
+//! Sends a snapshot or the result of a conversion: first the events that the peer lacks, then the
+//! file. The peer ends up with this member's whole retained history.
 
+use std::fs::File;
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +17,12 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::convert::events_to_pb;
 use super::{Client, blocking, within};
+use crate::conversion::staged;
+use crate::entry::Conversion;
 use crate::raft::{TypeConfig, Vote};
-use crate::store::{SnapshotFile, SnapshotRecord, Store, StoredEvent};
+use crate::store::{SnapshotFile, SnapshotRecord, Store};
 
 /// Events in one message.
 const EVENTS_AT_ONCE_MAX: usize = 256;
@@ -38,38 +42,67 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// The first message of a transfer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Header {
-    pub(super) vote: Vote,
-    pub(super) record: SnapshotRecord,
+    pub(super) content: Content,
     /// The last event that the sender's retention has dropped.
-    #[serde(default)]
     pub(super) dropped: Tip,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Content {
+    Snapshot { vote: Vote, record: SnapshotRecord },
+    Conversion(Conversion),
 }
 
 /// Transfers the snapshot, and returns the peer's response.
 pub(super) async fn send(
-    mut client: Client,
+    client: Client,
     store: &Arc<Store>,
     vote: Vote,
     snapshot: &SnapshotFile,
 ) -> Result<SnapshotResponse<TypeConfig>, Status> {
     let file = snapshot.open().map_err(|error| Status::aborted(error.to_string()))?;
+    let content = Content::Snapshot { vote, record: snapshot.record.clone() };
+    let response = transfer(client, store, content, snapshot.record.tip.revision, file).await?;
+    serde_json::from_slice(&response).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// Returns when the peer has stored the result.
+pub(super) async fn send_conversion(
+    client: Client,
+    store: &Arc<Store>,
+    conversion: Conversion,
+) -> Result<(), Status> {
+    let file = File::open(staged::path(store.dir(), &conversion))
+        .map_err(|error| Status::aborted(error.to_string()))?;
+    let base = conversion.base.revision;
+    transfer(client, store, Content::Conversion(conversion), base, file).await.map(drop)
+}
+
+async fn transfer(
+    mut client: Client,
+    store: &Arc<Store>,
+    content: Content,
+    upto: Revision,
+    file: File,
+) -> Result<Bytes, Status> {
     let (parts, outgoing) = mpsc::channel(MESSAGES_WAITING_MAX);
-    let header = Header { vote, record: snapshot.record.clone(), dropped: store.dropped() };
-    let header =
-        serde_json::to_vec(&header).map_err(|error| Status::internal(error.to_string()))?;
+    let header = serde_json::to_vec(&Header { content, dropped: store.dropped() })
+        .map_err(|error| Status::internal(error.to_string()))?;
     put(&parts, Part::Header(header.into())).await?;
     let call = client.install_snapshot(ReceiverStream::new(outgoing));
     let mut replies = within(PROGRESS_TIMEOUT, call).await?.into_inner();
-    let Reply::AfterRevision(after) = reply(&mut replies, PROGRESS_TIMEOUT).await? else {
-        return Err(Status::internal("unexpected reply to the snapshot's header"));
+    let after = match reply(&mut replies, PROGRESS_TIMEOUT).await? {
+        Reply::AfterRevision(after) => Revision(after),
+        // The peer needs nothing.
+        Reply::Response(response) => return Ok(response),
     };
-    send_events(&parts, store, Revision(after), snapshot.record.tip.revision).await?;
+    send_events(&parts, store, after, upto).await?;
     send_state(&parts, file).await?;
     put(&parts, Part::End(true)).await?;
     let Reply::Response(response) = reply(&mut replies, INSTALL_TIMEOUT).await? else {
         return Err(Status::internal("unexpected reply to the snapshot's last message"));
     };
-    serde_json::from_slice(&response).map_err(|error| Status::internal(error.to_string()))
+    Ok(response)
 }
 
 async fn send_events(
@@ -89,15 +122,14 @@ async fn send_events(
             return Err(Status::data_loss(format!("no event is stored after revision {after}")));
         };
         after = last.revision;
-        let events = events.into_iter().map(event_to_pb).collect();
-        put(parts, Part::Events(pb::StoredEvents { events })).await?;
+        put(parts, Part::Events(events_to_pb(events))).await?;
     }
     Ok(())
 }
 
 async fn send_state(
     parts: &mpsc::Sender<pb::SnapshotMessage>,
-    mut file: std::fs::File,
+    mut file: File,
 ) -> Result<(), Status> {
     loop {
         let (slice, rest) = blocking(move || {
@@ -128,12 +160,4 @@ async fn reply(
     let reply = within(limit, replies.message()).await?;
     let reply = reply.and_then(|reply| reply.reply);
     reply.ok_or_else(|| Status::unavailable("the member ended the transfer"))
-}
-
-fn event_to_pb(event: StoredEvent) -> pb::StoredEvent {
-    pb::StoredEvent {
-        revision: event.revision.0,
-        record: event.record,
-        hash: Bytes::copy_from_slice(&event.hash.0),
-    }
 }

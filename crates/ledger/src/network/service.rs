@@ -5,7 +5,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::{EventHash, FeatureLevel, Revision};
 use bessemer_proto::raft::v1 as pb;
 use futures::{Stream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -16,22 +15,26 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::convert::{append_from_pb, appended_to_pb, from_message, to_message};
-use super::send_snapshot::Header;
-use super::vote::VoteMessage;
+use super::convert::{
+    append_from_pb, appended_to_pb, events_from_pb, events_to_pb, from_message, to_message,
+};
+use super::send_snapshot::{Content, Header};
 use super::{Awaited, blocking, envelope};
 use crate::MemberId;
-use crate::entry::Encoded;
+use crate::conversion::{StoredEnd, staged};
+use crate::entry::{Conversion, Encoded};
 use crate::form::Role;
 use crate::membership::{AttemptError, Changer};
 use crate::propose::{Proposer, Refused};
+use crate::raft::Vote;
 use crate::read::{Reader, read_index};
 use crate::removal::removed;
 use crate::route::{Failure, Route};
 use crate::standing::{Admission, MemberIdentity};
 use crate::status::known_members;
-use crate::store::{IncomingSnapshot, Store, StoredEvent};
+use crate::store::{IncomingSnapshot, SnapshotRecord, Store};
 use crate::view::View;
+use bytes::Bytes;
 
 /// The time for which `GetRole` waits for the leader's confirmation.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -129,28 +132,69 @@ impl PeerService {
         };
         let header: Header = serde_json::from_slice(&header)
             .map_err(|error| Status::invalid_argument(format!("snapshot header: {error}")))?;
+        if let Content::Conversion(conversion) = &header.content
+            && (self.view.reached().is_named || staged::path(self.store.dir(), conversion).exists())
+        {
+            return reply(replies, Reply::Response(Bytes::new())).await;
+        }
         let (store, dropped) = (Arc::clone(&self.store), header.dropped);
         blocking(move || store.skip_to(dropped).map_err(stopped)).await?;
-        let mut incoming = self.store.receive_snapshot(header.record).map_err(stopped)?;
         reply(replies, Reply::AfterRevision(self.store.tip().revision.0)).await?;
+        let response = match header.content {
+            Content::Snapshot { vote, record } => self.install(vote, record, &mut messages).await?,
+            Content::Conversion(conversion) => self.stage(conversion, &mut messages).await?,
+        };
+        reply(replies, Reply::Response(response)).await
+    }
+
+    /// The next slice of the file; `None` at its end. Stores the events that precede it.
+    async fn next_slice(
+        &self,
+        messages: &mut Streaming<pb::SnapshotMessage>,
+    ) -> Result<Option<Bytes>, Status> {
         loop {
-            match next(&mut messages).await? {
+            match next(messages).await? {
                 Part::Header(_) => return Err(Status::invalid_argument("a second header")),
                 Part::Events(events) => self.add_events(events).await?,
-                Part::StateSlice(slice) => incoming = write(incoming, slice).await?,
-                Part::End(_) => break,
+                Part::StateSlice(slice) => return Ok(Some(slice)),
+                Part::End(_) => return Ok(None),
             }
+        }
+    }
+
+    async fn stage(
+        &self,
+        conversion: Conversion,
+        messages: &mut Streaming<pb::SnapshotMessage>,
+    ) -> Result<Bytes, Status> {
+        let mut content = Vec::new();
+        while let Some(slice) = self.next_slice(messages).await? {
+            content.extend_from_slice(&slice);
+        }
+        let store = Arc::clone(&self.store);
+        blocking(move || staged::write(&store, &conversion, &content).map_err(stopped)).await?;
+        Ok(Bytes::new())
+    }
+
+    async fn install(
+        &self,
+        vote: Vote,
+        record: SnapshotRecord,
+        messages: &mut Streaming<pb::SnapshotMessage>,
+    ) -> Result<Bytes, Status> {
+        let mut incoming = self.store.receive_snapshot(record).map_err(stopped)?;
+        while let Some(slice) = self.next_slice(messages).await? {
+            incoming = write(incoming, slice).await?;
         }
         let snapshot = blocking(|| incoming.finish().map_err(stopped)).await?;
         let snapshot = openraft::Snapshot { meta: snapshot.record.meta.clone(), snapshot };
-        let response = self.route.raft.install_full_snapshot(header.vote, snapshot).await;
+        let response = self.route.raft.install_full_snapshot(vote, snapshot).await;
         let response = response.map_err(stopped)?;
-        let response = serde_json::to_vec(&response).map_err(stopped)?;
-        reply(replies, Reply::Response(response.into())).await
+        serde_json::to_vec(&response).map(Bytes::from).map_err(stopped)
     }
 
     async fn add_events(&self, events: pb::StoredEvents) -> Result<(), Status> {
-        let events = events.events.into_iter().map(event_from_pb).collect::<Result<Vec<_>, _>>()?;
+        let events = events_from_pb(events)?;
         let store = Arc::clone(&self.store);
         blocking(move || {
             store.add_received(&events).map_err(|error| Status::data_loss(error.to_string()))
@@ -170,9 +214,8 @@ impl pb::raft_service_server::RaftService for PeerService {
         request: Request<pb::RaftMessage>,
     ) -> Result<Response<pb::RaftMessage>, Status> {
         self.check_admitted(&request)?;
-        let message: VoteMessage = from_message(request.get_ref())?;
-        let own = self.route.raft.server_metrics().borrow_watched().vote;
-        let answer = self.route.raft.vote(message.into_request(own)).await.map_err(stopped)?;
+        let question = from_message(request.get_ref())?;
+        let answer = self.route.raft.vote(question).await.map_err(stopped)?;
         to_message(&answer).map(Response::new)
     }
 
@@ -241,7 +284,6 @@ impl pb::raft_service_server::RaftService for PeerService {
         request: Request<pb::ForwardRequest>,
     ) -> Result<Response<pb::ForwardResponse>, Status> {
         self.check(&request)?;
-        let is_from_member = envelope::is_from_member(request.metadata());
         // Validate first: an undecodable entry would stop every member that applies it.
         let commands = request.into_inner().commands.into_iter().map(Encoded::read);
         let commands = commands
@@ -253,9 +295,7 @@ impl pb::raft_service_server::RaftService for PeerService {
                 Refused::Failed(error) => error.to_string(),
             })
         })?;
-        if is_from_member {
-            self.awaited.note(committed.log_index);
-        }
+        self.awaited.note(committed.log_index);
         let outcomes = serde_json::to_vec(&committed.applied.outcomes).map_err(stopped)?;
         Ok(Response::new(pb::ForwardResponse {
             outcomes: outcomes.into(),
@@ -314,12 +354,22 @@ impl pb::raft_service_server::RaftService for PeerService {
         to_message(&self.role_of(asker).await).map(Response::new)
     }
 
-    async fn get_feature_level(
+    async fn get_stored_end(
         &self,
         request: Request<pb::RaftMessage>,
     ) -> Result<Response<pb::RaftMessage>, Status> {
-        self.check(&request)?;
-        to_message(&FeatureLevel::SUPPORTED).map(Response::new)
+        self.check_admitted(&request)?;
+        to_message(&StoredEnd::of(&self.store)).map(Response::new)
+    }
+
+    async fn read_events(
+        &self,
+        request: Request<pb::RaftMessage>,
+    ) -> Result<Response<pb::StoredEvents>, Status> {
+        self.check_admitted(&request)?;
+        let (store, after) = (Arc::clone(&self.store), from_message(request.get_ref())?);
+        let events = blocking(move || store.whole_commands(after).map_err(stopped)).await?;
+        Ok(Response::new(events_to_pb(events)))
     }
 
     async fn admit(
@@ -374,23 +424,10 @@ async fn reply(
     sent.map_err(|_| Status::cancelled("the leader disconnected"))
 }
 
-async fn write(
-    mut incoming: IncomingSnapshot,
-    slice: bytes::Bytes,
-) -> Result<IncomingSnapshot, Status> {
+async fn write(mut incoming: IncomingSnapshot, slice: Bytes) -> Result<IncomingSnapshot, Status> {
     blocking(move || {
         incoming.write(&slice).map_err(stopped)?;
         Ok(incoming)
     })
     .await
-}
-
-fn event_from_pb(event: pb::StoredEvent) -> Result<StoredEvent, Status> {
-    let hash = <[u8; 32]>::try_from(event.hash.as_ref())
-        .map_err(|_| Status::invalid_argument("an event's hash must have 32 bytes"))?;
-    Ok(StoredEvent {
-        revision: Revision(event.revision),
-        record: event.record,
-        hash: EventHash(hash),
-    })
 }

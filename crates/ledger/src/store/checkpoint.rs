@@ -70,19 +70,25 @@ pub(super) fn open_history(
 ) -> Result<History, StoreError> {
     let stored = checked_file::read(&dir.join(FILE))
         .map_err(|error| tree::io(dir, "cannot read the checkpoint", &error))?;
-    let stored = stored.map(|Stored::V1(checkpoint)| checkpoint);
+    let mut stored = stored.map(|Stored::V1(checkpoint)| checkpoint);
     let reason = match Tree::open_checked(dir, cache_bytes)? {
         Opened::Damaged(reason) => reason,
         Opened::Whole(tree) => {
             let indexed = Checkpoint::of(&tree)?;
-            if !stored.as_ref().is_some_and(|stored| stored.is_ahead_of(&indexed, dir)) {
+            if stored.as_ref().is_some_and(|stored| stored.is_ahead_of(&indexed, dir)) {
+                "it is behind the checkpoint".to_owned()
+            } else {
                 let history = History::open(dir, tree, indexed.synced(), file_bytes)?;
-                if stored.unwrap_or_default() != indexed {
-                    indexed.write(history.tree())?;
+                if stored.clone().unwrap_or_default() != indexed {
+                    indexed.clone().write(history.tree())?;
                 }
-                return Ok(history);
+                // After a conversion, other events would have the revisions of the lost ones.
+                if history.tree().indexed()? <= history.tip()?.revision {
+                    return Ok(history);
+                }
+                stored = Some(indexed);
+                "it is ahead of the events".to_owned()
             }
-            "it is behind the checkpoint".to_owned()
         }
     };
     let Some(checkpoint) = stored.or(snapshot::none_exists(dir)?.then(Checkpoint::default)) else {
@@ -127,7 +133,7 @@ mod tests {
     fn index_that_names_a_replaced_snapshot_is_rebuilt() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
-        let write = || store.write_snapshot(&State::initial(), SnapshotMeta::default()).unwrap();
+        let write = || store.write_snapshot(&State::default(), SnapshotMeta::default()).unwrap();
         let (first, second) = (write(), write());
         snapshot::index(store.tree(), &first.record).unwrap();
         drop(store);

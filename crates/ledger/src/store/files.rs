@@ -70,7 +70,7 @@ fn check(header: &[u8], body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Location {
     /// The file's first revision, which is its name.
     pub(super) file: Revision,
@@ -220,15 +220,16 @@ impl Files {
         Ok(file)
     }
 
-    /// Scans from `start`, or from the first file, up to the first invalid block.
-    pub(super) fn follow(&self, start: Option<Location>) -> io::Result<Vec<Found>> {
+    /// Scans from `start`, or from the first file, up to the first invalid block. Also returns whether
+    /// there is one.
+    pub(super) fn follow(&self, start: Option<Location>) -> io::Result<(Vec<Found>, bool)> {
         let names = self.names();
         let from = start.map_or(Revision(0), |start| start.file);
         let mut found: Vec<Found> = Vec::new();
         for file in names.range(from..).copied() {
             let bytes = fs::read(self.path(file))?;
             if !bytes.starts_with(MAGIC) {
-                return Ok(found);
+                return Ok((found, true));
             }
             let mut offset =
                 start.filter(|start| start.file == file).map_or(MAGIC.len(), |start| {
@@ -239,7 +240,7 @@ impl Files {
                 let block = length_at(&bytes, offset)
                     .and_then(|length| Block::read(bytes.get(offset..offset.checked_add(length)?)?))
                     .filter(|block| next.is_none_or(|next| next == block.first));
-                let Some(block) = block else { return Ok(found) };
+                let Some(block) = block else { return Ok((found, true)) };
                 let length = HEADER_BYTES + block.body.len();
                 let location = Location {
                     file,
@@ -250,7 +251,23 @@ impl Files {
                 offset += length;
             }
         }
-        Ok(found)
+        Ok((found, false))
+    }
+
+    /// Replaces a block atomically, and with it the rest of its file.
+    pub(super) fn replace(&self, at: Location, block: &Block) -> io::Result<Found> {
+        let path = self.path(at.file);
+        let mut bytes = fs::read(&path)?;
+        bytes.truncate(usize::try_from(at.offset_bytes).map_err(io::Error::other)?);
+        block.put(&mut bytes);
+        crate::checked_file::replace(&path, &bytes)?;
+        let length_bytes =
+            u32::try_from(HEADER_BYTES + block.body.len()).map_err(io::Error::other)?;
+        Ok(Found {
+            location: Location { length_bytes, ..at },
+            first: block.first,
+            end: block.end(),
+        })
     }
 
     /// Truncates the history after the block at `last`. `None` removes all blocks.

@@ -12,11 +12,12 @@ pub(super) const CACHE_BYTES: u64 = 1 << 20;
 
 /// A history's first events, one in each microsecond, and the state that they lead to.
 pub(super) fn history(count: u64) -> (State, Vec<StoredEvent>) {
-    let mut state = State::initial();
+    let mut state = State::default();
     let restoration = RestorationId::new(Uuid::nil());
     let events = (1..=count)
         .map(|n| {
-            let sealed = state.mark_restored(restoration, Timestamp::from_micros(n), "test");
+            let sealed =
+                state.restore(restoration, state.tip().revision, Timestamp::from_micros(n), "test");
             let SealedEvent { record, bytes, hash } = sealed;
             StoredEvent { revision: record.revision, record: bytes.into(), hash }
         })

@@ -6,14 +6,15 @@
 use std::path::Path;
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::{Revision, Subject, Tip};
 use serde::Deserialize;
 
-use super::files::{Files, Location};
+use super::files::{Files, Found, Location};
 use super::index::IndexBuffer;
 use super::recent::NewEvent;
 use super::tree::Tree;
-use super::{READ_BYTES_MAX, StoredEvent, block};
+use super::{READ_BYTES_MAX, StoredEvent, block, interrupted};
 use crate::StoreError;
 
 /// The events that have been written to disk.
@@ -28,11 +29,12 @@ pub(super) struct History {
     unpacked: Mutex<Vec<StoredEvent>>,
 }
 
-/// The fields that the subject index needs. Decoding whole records would dominate the startup time.
+/// The fields that opening needs. Decoding whole records would dominate the startup time.
 #[derive(Deserialize)]
-struct Numbered {
+struct Envelope {
     subject: Subject,
     sequence: u64,
+    command_id: CommandId,
 }
 
 impl History {
@@ -65,7 +67,8 @@ impl History {
         } else {
             self.tree.locations(synced, synced).next().transpose()?
         };
-        let found = self.files.follow(start).map_err(|error| self.unreadable(&error))?;
+        let (mut found, is_torn) =
+            self.files.follow(start).map_err(|error| self.unreadable(&error))?;
         let end = found.last().map_or_else(|| dropped.next(), |last| last.end);
         if end <= synced {
             return Err(self.missing(if found.is_empty() && start.is_some() {
@@ -78,10 +81,59 @@ impl History {
             return Err(self.missing(dropped.next()));
         }
         let first = found.first().map_or(Revision(0), |first| first.first);
+        if is_torn || self.tree.last_location()? > found.last().map(|last| last.location) {
+            interrupted::mark(self.tree.dir())
+                .map_err(|error| self.tree.io("cannot write a file", &error))?;
+        }
+        if is_torn {
+            self.drop_last_command(&mut found, synced)?;
+        }
         self.tree.remove_locations(first..=Revision(u64::MAX))?;
         self.tree.put_locations(found.iter().map(|block| (block.first, block.location)))?;
         let last = found.last().map(|last| last.location);
         self.files.end_at(last).map_err(|error| self.tree.io("cannot write events", &error))
+    }
+
+    /// Drops the events of the last command, because a torn block may have held more of them. A
+    /// snapshot never ends within a command, so those up to `synced` stay.
+    fn drop_last_command(
+        &self,
+        found: &mut Vec<Found>,
+        synced: Revision,
+    ) -> Result<(), StoreError> {
+        let mut last_command = None;
+        while let Some(last) = found.pop() {
+            let mut events = self.block(last.location)?;
+            let count = events.len();
+            while let Some(event) = events.last().filter(|it| it.revision > synced) {
+                let command = self.envelope(event)?.command_id;
+                if *last_command.get_or_insert(command) != command {
+                    break;
+                }
+                events.pop();
+            }
+            if events.len() == count {
+                found.push(last);
+                break;
+            }
+            let shorter = block::pack(events.iter())
+                .map_err(|error| self.tree.io("cannot compress", &error))?;
+            if let Some(shorter) = shorter.first() {
+                found.push(
+                    self.files
+                        .replace(last.location, shorter)
+                        .map_err(|error| self.tree.io("cannot write events", &error))?,
+                );
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn envelope(&self, event: &StoredEvent) -> Result<Envelope, StoreError> {
+        serde_json::from_slice(&event.record).map_err(|error| {
+            self.tree.corrupt(format!("event {}", event.revision), error.to_string())
+        })
     }
 
     /// Rebuilds the in-memory part of the subject index.
@@ -93,11 +145,8 @@ impl History {
             let events = self.events(after, tip, usize::MAX)?;
             after = events.last().ok_or_else(|| self.missing(after.next()))?.revision;
             for event in events {
-                let numbered: Numbered =
-                    serde_json::from_slice(&event.record).map_err(|error| {
-                        self.tree.corrupt(format!("event {}", event.revision), error.to_string())
-                    })?;
-                gathered.note(&numbered.subject, numbered.sequence, event.revision);
+                let envelope = self.envelope(&event)?;
+                gathered.note(&envelope.subject, envelope.sequence, event.revision);
             }
             if gathered.is_full() {
                 self.tree.put_runs(&gathered, after)?;

@@ -12,6 +12,7 @@ mod files;
 mod fixture;
 mod history;
 mod index;
+pub(crate) mod interrupted;
 mod received;
 mod recent;
 mod retention;
@@ -22,6 +23,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use bessemer_domain::{EventHash, Revision, SealedEvent, Subject, Tip};
 use bytes::Bytes;
@@ -43,6 +45,10 @@ const ADDED_USUAL: usize = 16;
 /// The event writer is off the request path, so it runs at a lower priority. It still gets a third
 /// of the CPU time of the thread that applies commands, and needs less.
 const WRITER_NICENESS: i32 = 5;
+
+/// The longest time for which a written event is not synced. The log makes events durable for this
+/// version, but a later one cannot decide its commands again.
+const SYNC_DELAY: Duration = Duration::from_secs(1);
 
 /// An event in its stored form.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,12 +102,24 @@ impl Writer {
         if cfg!(target_os = "linux") {
             rustix::process::nice(WRITER_NICENESS).ok();
         }
-        while let Some(events) = self.recent.to_write() {
-            match self.history.write(&events) {
-                Ok(()) => self.recent.wrote(&events),
-                Err(failure) => return self.recent.fail(failure),
+        if let Err(failure) = self.write_all() {
+            self.recent.fail(failure);
+        }
+    }
+
+    fn write_all(&self) -> Result<(), StoreError> {
+        let mut sync_at = None;
+        while let Some(events) = self.recent.to_write(sync_at) {
+            if !events.is_empty() {
+                self.history.write(&events)?;
+                self.recent.wrote(&events);
+                sync_at.get_or_insert_with(|| Instant::now() + SYNC_DELAY);
+            }
+            if sync_at.take_if(|due| *due <= Instant::now()).is_some() {
+                self.history.sync()?;
             }
         }
+        self.history.sync()
     }
 }
 
@@ -157,6 +175,12 @@ impl Store {
         }
         let reason = "its hash is not that of the snapshot".to_owned();
         Err(self.tree().corrupt(format!("event {}", tip.revision), reason))
+    }
+
+    /// Returns when all events are durable.
+    pub(crate) fn sync(&self) -> Result<(), StoreError> {
+        self.recent.all_written()?;
+        self.history.sync()
     }
 
     /// Blocks while the backlog of unwritten events is over its limit.

@@ -22,6 +22,28 @@ impl Store {
         Ok(())
     }
 
+    /// The next events after `after`, up to the end of a command. Empty only at the newest event.
+    pub(crate) fn whole_commands(&self, after: Revision) -> Result<Vec<StoredEvent>, StoreError> {
+        let tip = self.tip().revision;
+        let mut events = self.events(after, tip, usize::MAX)?;
+        let Some(last) = events.last() else { return Ok(events) };
+        let command = self.decode(last)?.command_id;
+        while let Some(next) = events.last().map(|it| it.revision.next()).filter(|it| *it <= tip) {
+            let event = self.event(next)?;
+            if self.decode(&event)?.command_id != command {
+                break;
+            }
+            events.push(event);
+        }
+        Ok(events)
+    }
+
+    pub(crate) fn decode(&self, event: &StoredEvent) -> Result<EventRecord, StoreError> {
+        EventRecord::decode(&event.record).map_err(|error| {
+            self.tree().corrupt(format!("event {}", event.revision), error.to_string())
+        })
+    }
+
     /// Adds events that another member sent, after checking that they continue this member's history.
     pub(crate) fn add_received(&self, events: &[StoredEvent]) -> Result<(), StoreError> {
         let Some(first) = events.first() else { return Ok(()) };

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bessemer_domain::{Revision, SealedEvent, Subject, Tip};
 use bytes::BytesMut;
@@ -147,12 +147,20 @@ impl Recent {
         Ok(())
     }
 
-    /// Blocks until a batch is large or old enough to write. `None` once the buffer is closed and
-    /// drained.
-    pub(super) fn to_write(&self) -> Option<Vec<NewEvent>> {
-        let inner = self.wait_while(self.lock(), |inner| {
-            inner.written == inner.newest.revision && !inner.is_closed
-        });
+    /// Blocks until a batch is large or old enough to write. The batch is empty if no event has come
+    /// by `deadline`. `None` once the buffer is closed and drained.
+    pub(super) fn to_write(&self, deadline: Option<Instant>) -> Option<Vec<NewEvent>> {
+        let is_idle =
+            |inner: &mut Inner| inner.written == inner.newest.revision && !inner.is_closed;
+        let timeout =
+            deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(Instant::now()));
+        let (inner, waited) = self
+            .changed
+            .wait_timeout_while(self.lock(), timeout, is_idle)
+            .unwrap_or_else(PoisonError::into_inner);
+        if waited.timed_out() {
+            return Some(Vec::new());
+        }
         let (inner, _) = self
             .changed
             .wait_timeout_while(inner, GATHERING, |inner| {

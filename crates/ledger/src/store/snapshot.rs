@@ -8,6 +8,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 
+use bessemer_domain::migrate::Reader;
 use bessemer_domain::{State, Tip};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -106,8 +107,12 @@ impl Store {
         newest(self.tree())
     }
 
-    /// Reads and verifies a snapshot's state.
-    pub(crate) fn read_snapshot(&self, snapshot: &SnapshotFile) -> Result<State, StoreError> {
+    /// Reads and verifies a snapshot of any level; without one, the state before the first event.
+    pub(crate) fn read_snapshot(
+        &self,
+        snapshot: Option<&SnapshotFile>,
+    ) -> Result<Reader, StoreError> {
+        let Some(snapshot) = snapshot else { return Ok(Reader::default()) };
         let refuse = |reason: String| {
             self.tree().corrupt(format!("snapshot {}", snapshot.path.display()), reason)
         };
@@ -115,10 +120,11 @@ impl Store {
         if hex::encode(Sha256::digest(&bytes)) != snapshot.record.sha256 {
             return Err(refuse("its digest is not the recorded one".to_owned()));
         }
-        let state = State::decode(&bytes).map_err(|error| refuse(error.to_string()))?;
+        let state = Reader::decode(&bytes).map_err(|error| refuse(error.to_string()))?;
         if state.tip() != snapshot.record.tip {
             return Err(refuse("it ends at another event than recorded".to_owned()));
         }
+        self.expect_tip(state.tip())?;
         Ok(state)
     }
 
@@ -167,8 +173,7 @@ impl Store {
             .and_then(|()| File::open(self.tree().dir())?.sync_all())
             .map_err(|error| tree.io("cannot rename a snapshot", &error))?;
         // The events must be durable before the record that refers to them.
-        self.recent.all_written()?;
-        self.history.sync()?;
+        self.sync()?;
         Checkpoint { snapshot: Some(record.clone()), dropped: tree.dropped()? }.write(tree)?;
         index(tree, &record)?;
         // Only now: until a newer snapshot is durable, any file may be the only copy of the state.

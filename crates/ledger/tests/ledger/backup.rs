@@ -27,7 +27,7 @@ fn restore(
     id: u64,
     address: &str,
 ) -> Result<backup::Restored, RestoreError> {
-    backup::restore(file, dir, SoleMember { id: MemberId(id), address }, "tester")
+    backup::restore(file, dir, SoleMember { id: MemberId(id), address }, "tester", Vec::new())
 }
 
 async fn cluster_with_nodes(count: u128) -> Cluster {
@@ -281,7 +281,7 @@ async fn restore_rejects_nonempty_directory() {
     std::fs::create_dir_all(cut.join("index")).unwrap();
     std::fs::create_dir(empty.join("lost+found")).unwrap();
     let config = || Config { data_dir: empty.clone(), ..cluster.config(1) };
-    let error = Ledger::open(config()).await.unwrap_err();
+    let error = Ledger::open(config(), |_, _| ()).await.unwrap_err();
     assert!(matches!(&error, OpenError::DataDir { path, .. } if *path == empty), "{error}");
     // Root can restore for the service's user; others restore for themselves.
     std::os::unix::fs::chown(&empty, Some(65534), None).ok();
@@ -290,7 +290,7 @@ async fn restore_rejects_nonempty_directory() {
     assert_eq!(owner(&empty.join("index").join("db")), owner(&empty));
     assert!(empty.join("member").exists() && empty.join("lost+found").exists());
     assert!(!cut.exists());
-    let (ledger, _service) = Ledger::open(config()).await.unwrap();
+    let (ledger, _service) = Ledger::open(config(), |_, _| ()).await.unwrap();
     ledger.shutdown().await;
 }
 

@@ -86,7 +86,7 @@ impl Member {
     }
 
     async fn try_start(config: Config, listener: TcpListener) -> Result<Self, OpenError> {
-        let (ledger, service) = Ledger::open(config).await?;
+        let (ledger, service) = Ledger::open(config, |_, _| ()).await?;
         let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));

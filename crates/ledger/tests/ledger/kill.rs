@@ -36,7 +36,7 @@ fn config(dir: &Path) -> Config {
 /// Creates nodes until killed, and prints the number of each one that was acknowledged.
 async fn write(dir: &Path, round: &str) {
     let round: u128 = round.parse().unwrap();
-    let (ledger, _service) = Ledger::open(config(dir)).await.unwrap();
+    let (ledger, _service) = Ledger::open(config(dir), |_, _| ()).await.unwrap();
     ledger.propose(vec![register_conductor()]).await.unwrap();
     let writers = (0..WRITERS).map(|writer| {
         let ledger = ledger.clone();
@@ -86,7 +86,7 @@ async fn nothing_acknowledged_is_lost() {
         assert!(acknowledged.len() > before, "round {round} wrote nothing");
         snapshots.extend(snapshot_names(dir.path()));
     }
-    let (ledger, _service) = Ledger::open(config(dir.path())).await.unwrap();
+    let (ledger, _service) = Ledger::open(config(dir.path()), |_, _| ()).await.unwrap();
     let state = ledger.linearizable_state().await.unwrap();
     let lost: Vec<_> = acknowledged.iter().filter(|n| state.node(node_id(**n)).is_none()).collect();
     assert!(lost.is_empty(), "{} acknowledged nodes are lost: {lost:?}", lost.len());

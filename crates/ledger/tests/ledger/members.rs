@@ -299,7 +299,10 @@ async fn late_removal_notice_does_not_stop_the_replacement() {
     cluster.join(2).await;
     let url = format!("http://{}", cluster.address(2));
     let channel = tonic::transport::Endpoint::new(url).unwrap().connect().await.unwrap();
-    let notice = RaftMessage { payload: "1".into() };
+    let mut notice = tonic::Request::new(RaftMessage { payload: "1".into() });
+    let history = format!("none at feature level {}", bessemer_domain::FeatureLevel::CURRENT);
+    notice.metadata_mut().insert("x-bessemer-to-member", 2.into());
+    notice.metadata_mut().insert("x-bessemer-history", history.parse().unwrap());
     RaftServiceClient::new(channel).notice_removal(notice).await.unwrap();
     assert_eq!(cluster.ledger(2).status().failure, None);
     ledger.change(&add(&cluster, 2)).await.unwrap();

@@ -166,6 +166,18 @@ async fn rejects_deeply_nested_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn orderly_stop_leaves_nothing_to_replay() {
+    let mut cluster = Cluster::start(1, |_| ()).await;
+    cluster.any().propose(vec![register_conductor(), create_node(1)]).await.unwrap();
+    let applied = cluster.any().status().applied_index;
+    cluster.any().close().await;
+    cluster.crash(1).await;
+    cluster.restart(1).await;
+    cluster.any().linearizable_state().await.unwrap();
+    assert!(applied.is_some() && cluster.any().status().snapshot_index >= applied);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn open_removes_incomplete_files() {
     let mut cluster = Cluster::start(1, |_| ()).await;
     cluster.any().propose(vec![register_conductor(), create_node(1)]).await.unwrap();
@@ -199,7 +211,7 @@ async fn open_rejects_damaged_log() {
     let at = bytes.windows(name.len()).position(|window| window == name).unwrap();
     bytes[at] ^= 1;
     std::fs::write(&file, bytes).unwrap();
-    let error = bessemer_ledger::Ledger::open(config.clone()).await.unwrap_err();
+    let error = bessemer_ledger::Ledger::open(config.clone(), |_, _| ()).await.unwrap_err();
     assert!(matches!(&error, OpenError::Log { path, .. } if *path == config.data_dir.join("log")));
 }
 
@@ -224,7 +236,7 @@ async fn open_rejects_damaged_snapshot() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&file, bytes).unwrap();
-    let error = bessemer_ledger::Ledger::open(config).await.unwrap_err();
+    let error = bessemer_ledger::Ledger::open(config, |_, _| ()).await.unwrap_err();
     let OpenError::Store(StoreError::Corrupt { record, .. }) = error else { panic!("{error}") };
     assert!(record.contains(file.to_str().unwrap()), "{record}");
 }
@@ -243,7 +255,7 @@ async fn stops_if_log_contradicts_stored_events() {
         let actor_at = plain[..created].windows(actor.len()).rposition(|bytes| bytes == actor);
         plain[actor_at.unwrap() + actor.len() - 1] = b's';
     });
-    let error = bessemer_ledger::Ledger::open(config).await.unwrap_err();
+    let error = bessemer_ledger::Ledger::open(config, |_, _| ()).await.unwrap_err();
     assert!(error.to_string().contains("corrupt at event 3"), "{error}");
 }
 

@@ -6,8 +6,7 @@ use crate::fixture::{
     Cluster, LIMIT, create_node, describe_node, node_id, register_conductor, until, verify_chain,
 };
 use bessemer_domain::machine::outcome::RETENTION;
-use bessemer_domain::{Command, FeatureLevel, Rejection, Revision, Subject};
-use bessemer_ledger::Ledger;
+use bessemer_domain::{Command, Rejection, Revision, Subject};
 use futures::{StreamExt, TryStreamExt};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,18 +33,9 @@ async fn every_member_takes_commands_and_all_agree() {
     assert_eq!(events[0], events[2]);
 }
 
-/// Waits until the cluster reaches this version's feature level.
-async fn upgraded(ledger: &Ledger) {
-    let level = || async {
-        (ledger.state().feature_level() == FeatureLevel::SUPPORTED).then_some(()).ok_or("lower")
-    };
-    until("the feature level", level).await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn replicates_and_replays_compressed_entry() {
     let mut cluster = Cluster::start(3, |_| ()).await;
-    upgraded(&cluster.any()).await;
     let commands = std::iter::once(register_conductor()).chain((0..300).map(create_node));
     cluster.any().propose(commands.collect()).await.unwrap();
     let leader = cluster.leader().await;
@@ -63,7 +53,7 @@ async fn replicates_and_replays_compressed_entry() {
 async fn rejects_expired_retry_after_failover() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     let ledger = cluster.any();
-    upgraded(&ledger).await;
+    ledger.propose(vec![register_conductor()]).await.unwrap();
     let at = ledger.state().now() + RETENTION * 2;
     ledger.propose(vec![Command { at, ..register_conductor() }]).await.unwrap();
     drop(ledger);

@@ -64,20 +64,6 @@ impl Settings {
     }
 }
 
-/// The cluster to which a conductor or an image cache belongs.
-#[derive(Debug, Clone, Default, serde::Deserialize, serde::Serialize)]
-#[non_exhaustive]
-pub struct Binding {
-    /// The id from `bessemer cluster status`. Processes of any other site are refused. If unset, a
-    /// conductor keeps to the first site that it meets, and a cache serves any.
-    pub cluster_id: Option<uuid::Uuid>,
-}
-
-impl Binding {
-    /// Its keys, for [`Settings::split`].
-    pub const KEYS: &[&str] = &["cluster_id"];
-}
-
 /// Reads a password or token from a text file, and trims white space.
 ///
 /// # Errors

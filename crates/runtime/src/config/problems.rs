@@ -28,21 +28,6 @@ impl Settings {
         self.parse(self.document()?)
     }
 
-    /// As [`Self::config`], with the top-level `keys` read into a second type. A released struct
-    /// cannot gain fields, so newer keys have a struct of their own.
-    ///
-    /// # Errors
-    /// As [`Self::config`].
-    pub fn split<T: DeserializeOwned, U: DeserializeOwned>(
-        &self,
-        keys: &[&str],
-    ) -> Result<(T, U), ConfigError> {
-        let mut document = self.document()?;
-        let taken = keys.iter().filter_map(|key| document.get_mut().remove_entry(*key)).collect();
-        let taken = Spanned::new(document.span(), taken);
-        Ok((self.parse(document)?, self.parse(taken)?))
-    }
-
     /// Whether the file or the environment sets a dotted key.
     #[must_use]
     pub fn contains(&self, key: &str) -> bool {

@@ -83,7 +83,6 @@ impl Protocol {
 /// Closes the connection of a gRPC call, with its other calls. Nothing else frees a response that
 /// the client does not read.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Disconnect(Arc<Notify>);
 
 impl Disconnect {

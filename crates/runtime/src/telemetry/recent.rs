@@ -17,7 +17,6 @@ static COPY: OnceLock<Mutex<RecentLines>> = OnceLock::new();
 
 /// Lines with their times. The oldest are dropped when the buffer is full.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct RecentLines {
     lines: VecDeque<(Instant, String)>,
     bytes: usize,

@@ -6,7 +6,7 @@ use std::fmt;
 
 use bessemer_domain::queries::access;
 use bessemer_domain::{Cause, Details, Invalid, Refused, Rejection, Remedy};
-use bessemer_text::{legacy, mark_empty};
+use bessemer_text::mark_empty;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -231,21 +231,9 @@ impl fmt::Display for ApiError {
 
 impl std::error::Error for ApiError {}
 
-/// The details of a rejection that was stored without them.
-fn legacy_details(failure: &Failure) -> Option<Box<Details>> {
-    if let Failure::Rejected(Rejection::AlreadyExists { holder, .. }) = failure {
-        return legacy::is_id_used(holder).then(|| Box::new(Cause::IdUsed.into()));
-    }
-    let Failure::Rejected(Rejection::Invalid(it)) = failure else { return None };
-    let (cause, fields) = legacy::cause_of_invalid(&it.field, &it.value, &it.reason)?;
-    let details = Details::from(Cause::named(cause)?);
-    Some(Box::new(fields.into_iter().fold(details, |all, (name, value)| all.with(name, value))))
-}
-
 impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
-        let details = legacy_details(&failure);
-        Self { origin: Box::new(Origin::Own(failure)), details, remedy: None }
+        Self { origin: Box::new(Origin::Own(failure)), details: None, remedy: None }
     }
 }
 
@@ -285,7 +273,6 @@ impl From<access::Refusal> for ApiError {
                 ..
             }) => Self { details, ..it.into() },
             access::Refusal::Rejected(refused) => refused.into(),
-            _ => Invalid::new("node", "", message).into(),
         }
     }
 }
@@ -313,43 +300,9 @@ impl From<ApiError> for Status {
 #[cfg(test)]
 mod tests {
     use bessemer_domain::Reason;
-    use bessemer_domain::machine::rules::{hold, observe_only};
+    use bessemer_domain::machine::rules::hold;
 
     use super::*;
-
-    fn stored(field: &str, value: &str, reason: &str) -> ApiError {
-        Rejection::Invalid(Invalid::new(field, value, reason)).into()
-    }
-
-    #[test]
-    fn hold_below_level_8_has_a_cause_and_names_no_command() {
-        for (text, cause, remedy) in [
-            (hold::WARNING, "RESTORE_HOLD", "RELEASE_HOLD"),
-            (observe_only::REFUSAL, "OBSERVE_ONLY", "TAKE_OVER"),
-        ] {
-            let status = Status::from(stored("node", "n", text));
-            let info = status.get_details_error_info().unwrap();
-            assert_eq!((status.code(), &*info.reason), (Code::InvalidArgument, "INVALID_FIELD"));
-            assert_eq!(
-                ["cause", "remedy", "value"].map(|it| &info.metadata[it]),
-                [cause, remedy, "n"]
-            );
-            assert!(!status.message().contains("bessemer"), "{status}");
-        }
-    }
-
-    #[test]
-    fn shortage_below_level_8_keeps_its_reason_and_fields() {
-        let error = stored("condition", "traits", "leaves 1 of the 3 needed: a node must");
-        assert_eq!(
-            (error.code(), &*error.reason()),
-            (Code::FailedPrecondition, "NOT_ENOUGH_NODES")
-        );
-        assert_eq!(
-            ["condition", "found", "needed"].map(|it| error.field(it).unwrap()),
-            ["traits", "1", "3"]
-        );
-    }
 
     #[test]
     fn protection_shows_its_reason_only_if_it_has_one() {

@@ -147,10 +147,11 @@ error_codes! {
     ///
     /// Remedy: retry; the change is idempotent.
     ChangeUnfinished = "CHANGE_UNFINISHED", DeadlineExceeded;
-    /// The request needs a feature level that some host lacks.
+    /// An upgrade is unfinished: the member waits for the conversion of its data, or the calling
+    /// conductor has another version.
     ///
-    /// Remedy: upgrade all hosts.
-    NotYetSupported = "NOT_YET_SUPPORTED", FailedPrecondition;
+    /// Remedy: retry. If it persists, `bessemer cluster status` names the next step.
+    Upgrading = "UPGRADING", Unavailable;
     /// The site has no leader.
     ///
     /// Remedy: retry. If it persists, start enough voters for a quorum.

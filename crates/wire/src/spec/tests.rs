@@ -46,22 +46,11 @@ fn updates_only_fields_in_mask() {
 }
 
 #[test]
-fn mask_spec_covers_every_field() {
+fn mask_spec_replaces_every_field_also_with_its_default() {
     let spec = v1::NodeSpec { driver: "fake".into(), ..Default::default() };
-    assert_eq!(
-        update(&["spec"], spec.clone()).unwrap().len(),
-        SPEC_FIELDS.len() - 5,
-        "later fields are reset"
-    );
-    let spec = v1::NodeSpec {
-        interfaces: [("raid".to_owned(), "no-raid".to_owned())].into(),
-        instance_name: "web".into(),
-        disable_power_off: true,
-        boot_device_persistent: true,
-        console_enabled: true,
-        ..spec
-    };
-    assert_eq!(update(&["spec"], spec).unwrap().len(), SPEC_FIELDS.len());
+    let changes = update(&["spec"], spec).unwrap();
+    assert_eq!(changes.len(), SPEC_FIELDS.len());
+    assert!(changes.contains(&FieldChange::DisablePowerOff(false)));
 }
 
 #[test]
@@ -182,21 +171,6 @@ fn wrong_values_are_named_by_their_path() {
 fn validates_optional_name() {
     assert_eq!(name_from_proto(""), Ok(None));
     assert_eq!(name_from_proto("a b").unwrap_err().field, "name");
-}
-
-#[test]
-fn mask_spec_does_not_reset_fields_that_a_released_client_drops() {
-    let update = |path: &str| v1::UpdateNodeRequest {
-        spec: Some(v1::NodeSpec { driver: "fake".to_owned(), ..v1::NodeSpec::default() }),
-        update_mask: Some(prost_types::FieldMask { paths: vec![path.to_owned()] }),
-        ..v1::UpdateNodeRequest::default()
-    };
-    let resets = |path| {
-        changes_from_proto(&update(path), &NodeSpec::default())
-            .unwrap()
-            .contains(&FieldChange::DisablePowerOff(false))
-    };
-    assert_eq!([resets("spec"), resets("spec.disable_power_off")], [false, true]);
 }
 
 #[test]

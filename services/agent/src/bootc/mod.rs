@@ -153,7 +153,7 @@ impl Installer<'_> {
     /// Puts the container into podman's storage, which verifies every blob, and returns its name there.
     async fn load(&mut self, staging: &Path) -> Result<String, TaskError> {
         let Some(configuration) = self.task.blobs.first() else {
-            // An older conductor names only the registry.
+            // The task has no blobs if the agent is to pull from the registry itself.
             let container = self.task.container.clone().unwrap_or_default();
             self.podman.pull(self.machine, &container, &self.task.pull_secret).await?;
             return Ok(container.reference);

@@ -109,8 +109,10 @@ mod tests {
                 ..Disk::default()
             })
         };
-        let mut free = Survey::default();
-        free.disks = ["a", "b", "c", "d", "/dev/mmcblk0"].map(disk).to_vec();
+        let free = Survey {
+            disks: ["a", "b", "c", "d", "/dev/mmcblk0"].map(disk).to_vec(),
+            ..Survey::default()
+        };
         let hint = |text: &&str| {
             let (name, value) = text.split_once('=').unwrap();
             DiskHints { hints: [(name.to_owned(), value.to_owned())].into() }

@@ -97,9 +97,10 @@ fn examine(disk: &OpenDisk, contents: &mut Contents) -> Result<(), DiskError> {
         let end = start_of(disk, Extent { offset_bytes, size_bytes: distance }, distance)?;
         if end.starts_with(signature) {
             contents.signatures.push(name.to_owned());
-            let mut array = ArrayId::default();
-            array.uuid =
-                end[id].iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+            let array = ArrayId {
+                uuid: end[id].iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat(),
+                ..ArrayId::default()
+            };
             contents.arrays.push(array);
         }
     }
@@ -123,9 +124,7 @@ fn add_area(
     let names = found.map(|(name, ..)| name).chain(filesystem::name_in(start));
     contents.signatures.extend(names.map(str::to_owned));
     if let Some(member) = superblock::read(disk, area)? {
-        let mut array = ArrayId::default();
-        array.uuid = member.uuid;
-        array.name = member.name;
+        let array = ArrayId { uuid: member.uuid, name: member.name };
         if !contents.arrays.contains(&array) {
             contents.arrays.push(array);
         }

@@ -23,9 +23,7 @@ pub(crate) fn list(given: &[PathBuf]) -> Vec<SurveyedDisk> {
 
 /// Reads the contents of the disks of [`list`]. Nothing is written.
 pub(crate) fn take(given: &[PathBuf]) -> Survey {
-    let mut survey = Survey::default();
-    survey.source = Source::Agent;
-    survey.disks = list(given);
+    let mut survey = Survey { source: Source::Agent, disks: list(given), ..Survey::default() };
     // One slow disk must not delay the reads of the others.
     std::thread::scope(|scope| {
         let mut disks = survey.disks.iter_mut().filter(|it| it.disk.size_bytes > 0);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bessemer_domain::process::clocks::{is_ledger_ahead, majority};
-use bessemer_domain::{CommandBody, FeatureLevel, State, Timestamp};
+use bessemer_domain::{CommandBody, State, Timestamp};
 use bessemer_runtime::clock::{self, Reading};
 
 use crate::operations::api::Api;
@@ -56,7 +56,7 @@ pub(crate) async fn run(api: Arc<Api>) {
 }
 
 async fn correct(api: &Api) {
-    if !api.is_leader() || api.ledger.look(State::feature_level) < FeatureLevel::CORRECTS_CLOCK {
+    if !api.is_leader() {
         return;
     }
     match api.submit(api.own_caller(), CommandBody::CorrectClock {}).await {

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use crate::operations::cluster::waits_for;
 use bessemer_ledger::{Ledger, Status};
 use tokio::time::interval;
 use tonic_health::ServingStatus;
@@ -30,9 +31,9 @@ pub(crate) enum NotReady {
 
 /// Returns the reason if this member cannot serve requests.
 pub(crate) fn check_serving(status: &Status) -> Result<(), NotReady> {
-    match (&status.failure, &status.waits_for, status.leader) {
+    match (&status.failure, waits_for(status), status.leader) {
         (Some(failure), ..) => Err(NotReady::Failed { failure: failure.to_string() }),
-        (None, Some(what), _) => Err(NotReady::Waiting { what: what.to_string() }),
+        (None, Some(what), _) => Err(NotReady::Waiting { what }),
         (None, None, None) => Err(NotReady::NoLeader),
         (None, None, Some(leader)) if leader == status.member_id && !has_majority(status) => {
             Err(NotReady::NoQuorum)
@@ -59,10 +60,16 @@ fn has_majority(status: &Status) -> bool {
 /// Serving while a leader is known. Never ends; dropped when the member stops.
 pub(crate) async fn report(ledger: Ledger, reporter: HealthReporter) {
     let mut looks = interval(POLL_PERIOD);
-    let mut told = None;
+    let (mut told, mut logged) = (None, None);
     loop {
         looks.tick().await;
-        let serves = ledger.status().leader.is_some();
+        let status = ledger.status();
+        let serves = status.leader.is_some() && status.conversion.is_none();
+        let waits = waits_for(&status).filter(|_| status.conversion.is_some());
+        if let Some(what) = waits.as_ref().filter(|_| waits != logged) {
+            tracing::warn!("not serving yet: waiting for {what}");
+        }
+        logged = waits;
         if told != Some(serves) {
             let status = if serves { ServingStatus::Serving } else { ServingStatus::NotServing };
             // The empty name stands for the whole server.

@@ -41,7 +41,7 @@ pub(crate) async fn run(api: Arc<Api>) {
 
 /// After `init --move`, records the new addresses of the members, and then those of their hosts.
 pub(crate) async fn record_move(api: Arc<Api>) {
-    if !api.options.members_moved {
+    if !api.config.members_moved {
         return;
     }
     loop {

@@ -43,10 +43,7 @@ pub(crate) async fn run(api: Arc<Api>) {
         let mut maintenance = Maintenance::default();
         while api.is_leader() {
             // A deposed leader must not send old pins.
-            if api.holds_site()
-                && !api.image_caches().all.is_empty()
-                && api.ledger.catch_up().await.is_ok()
-            {
+            if !api.image_caches().all.is_empty() && api.ledger.catch_up().await.is_ok() {
                 maintenance.round(&api).await;
             }
             sleep(INTERVAL).await;

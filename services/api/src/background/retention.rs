@@ -118,8 +118,8 @@ mod tests {
         });
         let conductor = Subject::Conductor(ConductorId::try_new("c").unwrap());
         let registered = Event::ConductorRegistered { registration };
-        let newest = Event::FeatureLevelRaised { to: FeatureLevel(1) };
-        let mut state = State::initial();
+        let newest = Event::FeatureLevelRaised { to: FeatureLevel(1), from: None };
+        let mut state = State::default();
         for record in
             [event(minute(10), conductor, registered), event(now, Subject::Cluster, newest)]
         {
@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(until(said(99, Some(10))), None, "it has never caught up");
         assert_eq!(until(said(11, None)), None, "it may not have looked yet");
         assert_eq!(until(HeartbeatCache::default()), None, "it is silent");
-        assert_eq!(published_until(&State::initial(), &said(99, None), minute(99)), None);
+        assert_eq!(published_until(&State::default(), &said(99, None), minute(99)), None);
     }
 
     #[test]

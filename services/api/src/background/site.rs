@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_access::oidc::Provider;
-use bessemer_domain::model::cleaning::CleaningPolicy;
+use bessemer_domain::State;
 use bessemer_domain::model::site::{SiteCommand, settings};
-use bessemer_domain::{CommandBody, FeatureLevel, State};
 use bessemer_runtime::telemetry;
 use bessemer_wire::ApiError;
 use tokio::time::sleep;
@@ -56,15 +55,12 @@ pub(crate) async fn follow_provider(api: Arc<Api>) {
 }
 
 pub(crate) async fn report_files(api: Arc<Api>) {
-    let mut able_since = None;
+    api.ledger.converted().await;
+    let started = Instant::now();
     loop {
-        let result = if api.holds_site() {
-            let waited = able_since.get_or_insert_with(Instant::now).elapsed();
-            report(&api, api.is_leader() || waited > FOLLOWER_DELAY).await
-        } else {
-            configure_cleaning(&api).await
-        };
-        if let Err(error) = result {
+        if let Err(error) =
+            report(&api, api.is_leader() || started.elapsed() > FOLLOWER_DELAY).await
+        {
             tracing::warn!(%error, "this member's settings and tokens are not recorded yet");
         }
         sleep(REPORT_INTERVAL).await;
@@ -94,21 +90,4 @@ async fn report(api: &Api, with_settings: bool) -> Result<(), ApiError> {
         return Ok(());
     }
     api.report_site(changes()).await
-}
-
-/// At feature level 5, the leader's file decides the erase priorities that it states.
-async fn configure_cleaning(api: &Api) -> Result<(), ApiError> {
-    let (level, current) =
-        api.ledger.look(|state| (state.feature_level(), state.cleaning_policy()));
-    let own = api.config.deploy;
-    let policy = CleaningPolicy {
-        erase_devices_priority: own.erase_devices_priority.or(current.erase_devices_priority),
-        erase_devices_metadata_priority: own
-            .erase_devices_metadata_priority
-            .or(current.erase_devices_metadata_priority),
-    };
-    if api.is_leader() && level >= FeatureLevel::CONFIGURES_CLEANING && policy != current {
-        api.submit(api.own_caller(), CommandBody::ConfigureCleaning { policy }).await?;
-    }
-    Ok(())
 }

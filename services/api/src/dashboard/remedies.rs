@@ -23,7 +23,6 @@ pub(super) const fn in_dashboard(remedy: Remedy) -> Option<&'static str> {
         Remedy::OmitBootWait => "Clear the box \"Fail unless the system reports in\".",
         Remedy::ConfigureNetwork => "Check Network on the node's page.",
         Remedy::CheckServices => "The page Doctor shows which service is down.",
-        _ => return None,
     })
 }
 

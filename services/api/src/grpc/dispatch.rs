@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::extract::Request as HttpRequest;
 use axum::http::Response as HttpResponse;
 use bessemer_access::{SiteToken, Who};
-use bessemer_proto::{REPEAT_METADATA, SLOW_METHODS};
+use bessemer_proto::REPEAT_METADATA;
 use bessemer_runtime::codec::BytesCodec;
 use bessemer_runtime::deadline;
 use bessemer_runtime::trace::{self, Trace};
@@ -53,7 +53,12 @@ const UNCHECKED_BYTES: usize = 256;
 const BRIEF_METHODS: [&str; 4] =
     ["compare_deployment", "create_rollout", "plan_rollout", "preview_rollout_turn"];
 
-const OLDER_CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The methods that a member serves before its data is converted.
+const STATUS_METHODS: [&str; 5] =
+    ["get_diagnosis", "get_peer_status", "get_status", "get_versions", "list_members"];
+
+/// The time for which any other call waits for the conversion: less than a client's attempt.
+const CONVERSION_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
@@ -73,12 +78,9 @@ pub(super) struct Method {
 impl Method {
     /// The time for the upstream calls of one request.
     fn time_for(&self, metadata: &MetadataMap) -> Duration {
-        // A Rust client up to 0.3.0 states no timeout, but marks its retries.
-        let is_older = metadata.contains_key(REPEAT_METADATA) && !SLOW_METHODS.contains(&self.name);
-        let implied = is_older.then(|| deadline::before(OLDER_CLIENT_TIMEOUT));
         let most =
             if BRIEF_METHODS.contains(&self.name) { deadline::BRIEF } else { REQUEST_TIMEOUT };
-        deadline::of_call(metadata).or(implied).map_or(most, |it| it.min(most))
+        deadline::of_call(metadata).map_or(most, |it| it.min(most))
     }
 }
 
@@ -101,11 +103,17 @@ pub(super) fn add_methods(routes: Routes, api: &Arc<Api>, methods: Vec<Method>) 
 }
 
 async fn serve(route: Arc<Route>, request: HttpRequest) -> Result<HttpResponse<Body>, Infallible> {
+    if route.api.ledger.is_unconverted()
+        && !STATUS_METHODS.contains(&route.method.name)
+        && let Err(error) = route.api.await_conversion(CONVERSION_WAIT).await
+    {
+        return Ok(Status::from(error).into_http());
+    }
     let call = match route.open(&request) {
         Ok(call) => call,
         Err(status) => return Ok(status.into_http()),
     };
-    let mut grpc = Grpc::new(BytesCodec::default())
+    let mut grpc = Grpc::new(BytesCodec)
         .max_decoding_message_size(route.method.request_bytes_max)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let open = call.as_ref();

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use bessemer_access::Guard;
 
-use bessemer_domain::machine::rules::observe_only;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::process::lease::Leases;
@@ -25,22 +24,20 @@ use tokio_util::sync::CancellationToken;
 
 use crate::operations::caller::Caller;
 use crate::operations::commit::Commits;
-use crate::operations::conductor::EncodedState;
 use crate::operations::heard::HeartbeatCache;
 use crate::operations::ledger_error;
 use crate::operations::progress;
 
+use crate::Config;
 use crate::operations::project;
 use crate::operations::request_span::RequestSpan;
 use crate::operations::share::Subscription;
 use crate::upstream::image_caches::Pool;
-use crate::{Config, Options};
 
 /// A member of the API. Each module of `operations` adds the operations of one resource.
 #[derive(Debug)]
 pub(crate) struct Api {
     pub(crate) config: Config,
-    pub(crate) options: Options,
     /// The site settings that this member's own file states.
     pub(crate) file_settings: BTreeMap<String, String>,
     pub(crate) guard: Guard,
@@ -57,11 +54,10 @@ pub(crate) struct Api {
     /// The progress of each node's current step.
     pub(crate) progress: Mutex<HeartbeatCache<NodeId, v1::Progress>>,
     /// The conductors' reported conditions, by id.
-    pub(crate) conditions: Arc<Mutex<HeartbeatCache<String, v1::ConductorCondition>>>,
+    pub(crate) conditions: Mutex<HeartbeatCache<String, v1::ConductorCondition>>,
     /// Requests of conductors to follow their shares.
     pub(crate) subscriptions: tokio::sync::mpsc::Sender<Subscription>,
-    /// The initial state that is being sent to conductors. Locked during encoding.
-    pub(crate) encoded_state: Arc<tokio::sync::Mutex<Weak<EncodedState>>>,
+
     pub(crate) transport: Transport,
     pub(crate) stopping: CancellationToken,
 }
@@ -91,6 +87,14 @@ impl Freshness {
 }
 
 impl Api {
+    /// Fails if the data is still an earlier release's after `limit`.
+    pub(crate) async fn await_conversion(&self, limit: Duration) -> Result<(), ApiError> {
+        tokio::time::timeout(limit, self.ledger.converted()).await.map_err(|_| {
+            let waits_for = super::cluster::waits_for(&self.ledger.status()).unwrap_or_default();
+            Failure::Upgrading { message: format!("this member waits for {waits_for}") }.into()
+        })
+    }
+
     /// A snapshot of the state with the given freshness.
     pub(crate) async fn state(&self, freshness: Freshness) -> Result<State, ApiError> {
         self.look(freshness, State::clone).await
@@ -160,12 +164,10 @@ impl Api {
 
     /// Appends commands as one log entry. Returns the first rejection, or else the last outcome.
     pub(super) async fn commit(&self, commands: Vec<Command>) -> Result<Accepted, ApiError> {
-        let level = self.ledger.look(State::feature_level);
-        commands.iter().try_for_each(|it| observe_only::check_level(&it.body, level))?;
         let keys: Vec<_> = commands.iter().map(|it| (it.id, it.fingerprint)).collect();
         let proposed = self.commits.propose(commands).await;
         let outcomes = proposed.map_err(ledger_error::proposing)?.outcomes;
-        // The ledger returns the released type. The state has the cause too.
+        // The state has the cause of a rejection.
         let explained = outcomes.into_iter().zip(keys).map(|(outcome, (id, fingerprint))| {
             outcome.map_err(|rejection| {
                 let recorded = self.ledger.look(|state| state.first_result(id, fingerprint)?.err());

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::site::HostState;
 use bessemer_domain::{CommandBody, Invalid};
@@ -20,6 +21,32 @@ use crate::operations::ledger_error;
 /// down or behind.
 const NEW_LEADER_DELAY: Duration = Duration::from_millis(500);
 
+/// The level of the member's data.
+pub(crate) fn feature_level(status: &bessemer_ledger::Status) -> FeatureLevel {
+    status.conversion.as_ref().map_or(FeatureLevel::CURRENT, |it| it.level)
+}
+
+/// What a member needs before it can serve, with the operator's next step if there is one.
+pub(crate) fn waits_for(status: &bessemer_ledger::Status) -> Option<String> {
+    let Some(conversion) = &status.conversion else { return status.waits_for.clone() };
+    let version = env!("CARGO_PKG_VERSION");
+    let missing: Vec<_> = conversion.missing.iter().map(ToString::to_string).collect();
+    Some(match status.leader {
+        None => format!(
+            "a majority of the members to run version {version}, which then converts the data; run \
+             `bessemer cluster upgrade`, or restart all other hosts with this version now"
+        ),
+        Some(leader) if missing.is_empty() => format!(
+            "member {leader} to convert the data; that member's status says if it waits for another"
+        ),
+        Some(_) => format!(
+            "member {} to run version {version}, because it may have the last events; restart it with \
+             this version or, if it is lost, recover with `bessemer init --recover` or `bessemer cluster recover`",
+            missing.join(" and member ")
+        ),
+    })
+}
+
 impl Api {
     /// Reports this member's local view, so that it works without a leader.
     #[expect(clippy::unused_async, reason = "every operation is async")]
@@ -29,6 +56,10 @@ impl Api {
         _request: v1::GetStatusRequest,
     ) -> Result<v1::ClusterStatus, ApiError> {
         let (status, state) = (self.ledger.status(), self.ledger.state());
+        // Unconverted data is loaded only in part.
+        let tip =
+            if status.conversion.is_some() { bessemer_domain::Tip::default() } else { state.tip() };
+        let unapplied = self.config.data_dir.join(bessemer_ledger::UNAPPLIED_FILE);
         Ok(v1::ClusterStatus {
             cluster_id: state.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
             member_id: status.member_id.0,
@@ -38,18 +69,18 @@ impl Api {
             last_log_index: status.last_log_index.unwrap_or_default(),
             applied_index: status.applied_index.unwrap_or_default(),
             snapshot_index: status.snapshot_index.unwrap_or_default(),
-            revision: state.tip().revision.0,
-            hash: state.tip().hash.0.to_vec(),
+            revision: tip.revision.0,
+            hash: tip.hash.0.to_vec(),
             node_count: state.node_count() as u64,
             provision_states: state
                 .provision_states()
                 .map(|(state, count)| (state.to_string(), count))
                 .collect(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            waits_for: status.waits_for.unwrap_or_default(),
+            waits_for: waits_for(&status).unwrap_or_default(),
             time: Some(SystemTime::now().into()),
             certificate_expires_at: self.transport.certificate_expires_at().map(Into::into),
-            feature_level: state.feature_level().0,
+            feature_level: feature_level(&status).0,
             disk: Space::of(&self.config.data_dir).ok().map(|it| {
                 message!(v1::DiskSpace { free_bytes: it.free_bytes, size_bytes: it.size_bytes })
             }),
@@ -59,8 +90,12 @@ impl Api {
                 .into_iter()
                 .chain(self.config.access_settings())
                 .collect(),
-            could_found_cluster: self.options.cluster_id.is_none()
-                && self.config.members.len() == 1,
+            unapplied_commands_file: if unapplied.exists() {
+                unapplied.display().to_string()
+            } else {
+                String::new()
+            },
+            could_found_cluster: self.config.cluster_id.is_none() && self.config.members.len() == 1,
             ..v1::ClusterStatus::default()
         })
     }

@@ -1,26 +1,22 @@
-//! The operations that conductors call: commands, heartbeats and replication.
+//! The operations that conductors call: commands and heartbeats.
 
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bessemer_access::{Identity, Refusal, Who};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Invalid, Revision, State};
+use bessemer_domain::{Command, CommandBody, FeatureLevel, Invalid};
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
-use bessemer_proto::v1::replicate_response::Update;
 use bessemer_wire::{ApiError, Failure};
 use futures::StreamExt;
-use futures::stream::{iter, select};
 use prost::bytes::Bytes;
 use tokio::time::{Instant, interval, sleep_until};
 use tokio_stream::wrappers::IntervalStream;
 
-use crate::operations::api::{Api, Freshness, ResponseStream};
+use crate::operations::api::Api;
 use crate::operations::caller::Requester;
-use crate::operations::event::reached;
-use crate::operations::heard::HeartbeatCache;
 use crate::operations::ledger_error;
 
 /// A slice of the state: well below the limit of a message.
@@ -42,6 +38,7 @@ impl Api {
         requester: &Requester,
         request: v1::ProposeRequest,
     ) -> Result<v1::ProposeResponse, ApiError> {
+        check_level(request.feature_level)?;
         let conductor = conductor(&requester.who);
         let commands = decode(&request.commands)?;
         if let Some(conductor) = &conductor {
@@ -61,6 +58,7 @@ impl Api {
         requester: &Requester,
         request: v1::HeartbeatRequest,
     ) -> Result<v1::HeartbeatResponse, ApiError> {
+        check_level(request.condition.as_ref().map_or(0, |it| it.feature_level))?;
         let caller = conductor(&requester.who);
         let conductor = ConductorId::try_new(&request.conductor_id)?;
         if let Some(caller) = &caller {
@@ -82,25 +80,6 @@ impl Api {
             time: Some(bessemer_runtime::clock::now().into()),
             voter_addresses: voters.map(|member| member.address).collect(),
         })
-    }
-
-    pub(crate) async fn replicate(
-        &self,
-        _requester: &Requester,
-        request: v1::ReplicateRequest,
-    ) -> Result<ResponseStream<v1::ReplicateResponse>, ApiError> {
-        let state = self.state(Freshness::Latest).await?;
-        let after = reached("after_revision", request.after_revision, &state)?;
-        // A replica that is older than the retained events needs the full state.
-        let is_new = after == Revision(0) || after < self.ledger.dropped().revision;
-        let encoded = if is_new { Some(self.encoded(state).await?) } else { None };
-        let after = encoded.as_ref().map_or(after, |encoded| encoded.revision);
-        let nothing =
-            v1::ReplicateResponse { update: Some(Update::Events(v1::EventBatch::default())) };
-        let events = select(self.events_after(after), self.keepalives(nothing));
-        let slices = encoded.into_iter().flat_map(EncodedState::messages);
-        let responses = iter(slices.map(Ok)).chain(events);
-        Ok(self.until_stopped(responses))
     }
 }
 
@@ -208,28 +187,6 @@ impl Api {
         true
     }
 
-    /// Encodes the state, or shares an encoding that is still being sent: conductors start
-    /// together, and each copy may take hundreds of megabytes. Later changes follow as events.
-    async fn encoded(&self, state: State) -> Result<Arc<EncodedState>, ApiError> {
-        let mut shared = Arc::clone(&self.encoded_state).lock_owned().await;
-        if let Some(encoded) = shared.upgrade() {
-            return Ok(encoded);
-        }
-        // The blocking task owns the lock, so that no second encoding starts if the caller cancels.
-        let encoding = tokio::task::spawn_blocking(move || {
-            let revision = state.tip().revision;
-            let bytes = Bytes::from(serde_json::to_vec(&state)?);
-            let encoded = Arc::new(EncodedState { revision, bytes });
-            *shared = Arc::downgrade(&encoded);
-            Ok::<_, serde_json::Error>(encoded)
-        });
-        match encoding.await {
-            Ok(Ok(encoded)) => Ok(encoded),
-            Ok(Err(error)) => Err(unencoded(&error)),
-            Err(error) => Err(unencoded(&error)),
-        }
-    }
-
     /// Whether this member leads, confirmed by a majority.
     async fn leads(&self) -> bool {
         let leadership = self.ledger.leadership();
@@ -255,17 +212,6 @@ impl Api {
             std::future::ready(ledger.status().leader.map(|_| Ok(message.clone())))
         })
     }
-
-    fn events_after(
-        &self,
-        after: Revision,
-    ) -> impl futures::Stream<Item = Result<v1::ReplicateResponse, ApiError>> + Send + use<> {
-        self.ledger.watch(after).map(|batch| {
-            let events =
-                batch.map_err(ledger_error::watching)?.into_iter().map(as_stored).collect();
-            Ok(v1::ReplicateResponse { update: Some(Update::Events(v1::EventBatch { events })) })
-        })
-    }
 }
 
 /// An event without the fields that repeat its record, which conductors decode anyway.
@@ -287,90 +233,24 @@ fn decode(commands: &[Vec<u8>]) -> Result<Vec<Command>, Invalid> {
         .collect()
 }
 
-/// The state, encoded for conductors.
-pub(crate) struct EncodedState {
-    revision: Revision,
-    bytes: Bytes,
-}
-
-impl EncodedState {
-    /// The slices and an end marker. The encoding stays shared until the last slice is consumed.
-    fn messages(self: Arc<Self>) -> impl Iterator<Item = v1::ReplicateResponse> {
-        let end = Update::StateEnd(v1::StateEnd { revision: self.revision.0 });
-        // Keeps `self` shared for as long as slices are taken.
-        let slices = slices(self.bytes.clone()).map(Update::StateSlice).inspect(move |_| {
-            let _shared = &self;
-        });
-        slices.chain([end]).map(|update| v1::ReplicateResponse { update: Some(update) })
-    }
-}
-
 /// An encoded state in slices that fit into a message.
 pub(super) fn slices(bytes: Bytes) -> impl Iterator<Item = Bytes> {
     let starts = (0..bytes.len()).step_by(STATE_SLICE_BYTES);
     starts.map(move |start| bytes.slice(start..bytes.len().min(start + STATE_SLICE_BYTES)))
 }
 
-/// The highest feature level whose events every online conductor can read. A conductor that has not
-/// reported yet prevents a raise.
-pub(crate) fn level_of_conductors(
-    state: &State,
-    conditions: &HeartbeatCache<String, v1::ConductorCondition>,
-) -> FeatureLevel {
-    /// The level of the release whose conductors report none.
-    const UNREPORTED: u32 = 4;
-    let levels = state.conductors().filter(|conductor| conductor.online).map(|conductor| {
-        let heard = conditions.of(&conductor.id.to_string(), Instant::now());
-        heard.map_or_else(
-            || state.feature_level(),
-            |condition| FeatureLevel(condition.feature_level.max(UNREPORTED)),
-        )
-    });
-    levels.min().unwrap_or(FeatureLevel::SUPPORTED)
+/// Refuses a conductor of another feature level, which would fold events differently.
+pub(super) fn check_level(level: u32) -> Result<(), ApiError> {
+    if FeatureLevel(level) == FeatureLevel::CURRENT {
+        return Ok(());
+    }
+    let version = env!("CARGO_PKG_VERSION");
+    let message =
+        format!("the members run version {version}; restart this conductor with that version");
+    Err(Failure::Upgrading { message }.into())
 }
 
 pub(super) fn unencoded(error: &dyn std::fmt::Display) -> ApiError {
     tracing::error!(%error, "the state cannot be encoded");
     Failure::Stored { what: "the state cannot be encoded".to_owned() }.into()
-}
-
-#[cfg(test)]
-mod tests {
-    use bessemer_domain::model::conductor::Registration;
-    use bessemer_domain::model::ids::CommandId;
-    use uuid::Uuid;
-
-    use super::*;
-
-    #[test]
-    fn feature_level_waits_for_the_oldest_online_conductor() {
-        let (mut state, mut heard) = (State::initial(), HeartbeatCache::default());
-        assert_eq!(level_of_conductors(&state, &heard), FeatureLevel::SUPPORTED);
-        let registration = Box::new(Registration {
-            incarnation: Incarnation::new(Uuid::nil()),
-            conductor_group: String::new(),
-            hardware_types: ["fake".to_owned()].into(),
-            address: String::new(),
-        });
-        let body = CommandBody::RegisterConductor {
-            conductor: ConductorId::try_new("c").unwrap(),
-            registration,
-        };
-        state
-            .apply(&Command::new(
-                CommandId::new(Uuid::nil()),
-                "test",
-                crate::operations::api::now(),
-                body,
-            ))
-            .0
-            .unwrap();
-        assert_eq!(level_of_conductors(&state, &heard), state.feature_level());
-        for (feature_level, expected) in [(0, 4), (5, 5)] {
-            let condition =
-                v1::ConductorCondition { feature_level, ..v1::ConductorCondition::default() };
-            heard.note([("c".to_owned(), condition)], Instant::now());
-            assert_eq!(level_of_conductors(&state, &heard), FeatureLevel(expected));
-        }
-    }
 }

@@ -3,7 +3,7 @@
 use bessemer_domain::model::selector::Selector;
 use bessemer_domain::queries::firmware::{by_model, unusable_baselines};
 use bessemer_domain::queries::mistakes::of_selector;
-use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::{message, v1};
 use bessemer_wire::ApiError;
 use bessemer_wire::firmware::model_to_proto;
@@ -29,25 +29,15 @@ impl Api {
         request: v1::RefreshFirmwareRequest,
     ) -> Result<v1::RefreshFirmwareResponse, ApiError> {
         let state = self.state(Freshness::Latest).await?;
-        check_level(&state)?;
         let node = request.node.parse::<NodeReference>()?.find(&state)?;
         conductors::read_firmware(&self.transport, &conductor_address(&state, node)?, node).await
     }
-}
-
-fn check_level(state: &State) -> Result<(), Invalid> {
-    if state.feature_level() >= FeatureLevel::TRACKS_FIRMWARE {
-        return Ok(());
-    }
-    let reason = "is too low to track firmware; upgrade all members and conductors";
-    Err(Invalid::new("feature_level", &state.feature_level().to_string(), reason))
 }
 
 pub(crate) fn fleet_firmware(
     state: &State,
     request: &v1::GetFleetFirmwareRequest,
 ) -> Result<v1::FleetFirmware, ApiError> {
-    check_level(state)?;
     let selector = match request.selector.trim() {
         "" => Selector::default(),
         text => text.parse()?,

@@ -1,13 +1,12 @@
 //! Images: requests are relayed to the image caches.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bessemer_domain::model::site::{Site, SiteCommand};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::prepare_image_response::Update;
-use bessemer_wire::{ApiError, Failure, deployment, time};
+use bessemer_wire::{ApiError, deployment, time};
 use futures::StreamExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -37,7 +36,7 @@ impl Api {
         let named_at = Some(bessemer_wire::time::to_proto(named_at));
         let request = v1::PrepareImageRequest { named_at, ..request };
         let caches = self.image_caches();
-        let commits = self.holds_site().then(|| self.commits.clone());
+        let commits = self.commits.clone();
         let actor = requester.who.actor();
         let (sender, responses) = mpsc::channel(1);
         tokio::spawn(async move {
@@ -47,7 +46,7 @@ impl Api {
                 prepared = caches.prepare(&request, &on_progress) => prepared,
                 () = sender.closed() => return,
             };
-            if let (Some(commits), Ok(image)) = (commits, &prepared) {
+            if let Ok(image) = &prepared {
                 record_name(&commits, actor, &request, image).await;
             }
             let last = prepared
@@ -99,19 +98,13 @@ impl Api {
             Err(error) => lost_pin(&caches.site, &reference).filter(|_| !pinned).ok_or(error)?,
         };
         let id = &image.manifest_digest;
-        if self.holds_site() {
-            self.change_site(
-                Caller::once(requester.who.actor()),
-                SiteCommand::PinImage { image: id.clone(), pinned },
-            )
-            .await?;
-            // The leader tells the caches that miss this.
-            caches.pin(id, pinned).await;
-        } else {
-            let responses = caches.pin(id, pinned).await;
-            require_all(&responses.unreachable)?;
-            responses.all()?;
-        }
+        self.change_site(
+            Caller::once(requester.who.actor()),
+            SiteCommand::PinImage { image: id.clone(), pinned },
+        )
+        .await?;
+        // The leader tells the caches that miss this.
+        caches.pin(id, pinned).await;
         Ok(v1::Image { pinned, ..image })
     }
 
@@ -130,9 +123,7 @@ impl Api {
         let responses = caches.evict(&id, request.force).await;
         let missed = responses.unreachable.clone();
         responses.all()?;
-        if !self.holds_site() {
-            require_all(&missed)?;
-        } else if !missed.is_empty() {
+        if !missed.is_empty() {
             self.change_site(
                 Caller::once(requester.who.actor()),
                 SiteCommand::EvictImage { image: id, missed },
@@ -184,13 +175,5 @@ fn lost_pin(site: &Site, reference: &str) -> Option<v1::Image> {
         name: reference.to_owned(),
         manifest_digest: id.to_owned(),
         ..v1::Image::default()
-    })
-}
-
-/// Below feature level 6, nothing repeats a request for a cache that missed it.
-fn require_all(missed: &BTreeSet<String>) -> Result<(), ApiError> {
-    missed.first().map_or(Ok(()), |url| {
-        let message = format!("image cache {url} is down; repeat the request when it is back");
-        Err(Failure::NotYetSupported { message }.into())
     })
 }

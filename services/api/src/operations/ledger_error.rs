@@ -22,9 +22,6 @@ pub(crate) fn proposing(error: ProposeError) -> ApiError {
             let reason = format!("have more than {levels_max} levels of objects and lists");
             Invalid::new("commands", "…", reason).into()
         }
-        error @ ProposeError::NotYetSupported { .. } => {
-            Failure::NotYetSupported { message: error.to_string() }
-        }
         ProposeError::Stopped { .. } => Failure::Stopping,
     }
     .into()

@@ -65,7 +65,7 @@ impl Api {
                 Err(ApiError::not_found("node", &described()))
             }
             Lookup::Conflict { nodes, message } => {
-                self.record_conflict(&state, &nodes, &message).await;
+                self.record_conflict(&nodes, &message).await;
                 if let Some(node) = lookup::by_boot_token(&state, &evidence) {
                     self.fail_step(node, &message).await?;
                 }
@@ -81,7 +81,7 @@ impl Api {
 
     /// Shows the conflict on the nodes concerned. Agents retry for ever, so it is proposed only
     /// while a node shows none.
-    async fn record_conflict(&self, state: &State, nodes: &[&Node], message: &str) {
+    async fn record_conflict(&self, nodes: &[&Node], message: &str) {
         let nodes = nodes.iter().filter(|node| node.machine.lookup_conflict.is_none());
         let nodes: Vec<_> = nodes.map(|node| node.id).collect();
         if nodes.is_empty() {
@@ -89,9 +89,7 @@ impl Api {
         }
         tracing::warn!(conflict = message, "an agent's lookup was refused");
         let body = CommandBody::RecordLookupConflict { nodes, message: message.to_owned() };
-        if state.feature_level() >= body.feature_level()
-            && let Err(failure) = self.submit(Caller::once("lookup".to_owned()), body).await
-        {
+        if let Err(failure) = self.submit(Caller::once("lookup".to_owned()), body).await {
             tracing::warn!(%failure, "cannot record a lookup conflict");
         }
     }
@@ -132,7 +130,7 @@ impl Api {
             identity != SystemIdentity::default() && state.agent_identity(node.id).is_none();
         let observation = Box::new(Observation::AgentIdentity(identity));
         let body = CommandBody::Observe { node: node.id, epoch: node.epoch(), observation };
-        if is_new && state.feature_level() >= body.feature_level() {
+        if is_new {
             self.submit(Caller::once(format!("agent/{}", node.id)), body).await?;
         }
         Ok(())

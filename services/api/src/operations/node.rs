@@ -376,7 +376,7 @@ impl Api {
             };
             let body = body(state, node)?;
             project::check_change(caller.project.as_deref(), state, node, &body)?;
-            let body = body.for_project(caller.project.as_deref(), state.feature_level());
+            let body = body.for_project(caller.project.as_deref());
             Ok::<_, ApiError>((node, Some(body)))
         });
         let (node, body) = decided.await??;

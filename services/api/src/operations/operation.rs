@@ -8,7 +8,7 @@ use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Verb;
 use bessemer_domain::model::operation::{Operation, OperationKind};
-use bessemer_domain::{Cause, Details, FeatureLevel, Invalid, Revision, State};
+use bessemer_domain::{Cause, Details, Invalid, Revision, State};
 use bessemer_proto::{message, v1};
 use bessemer_runtime::deadline;
 use bessemer_wire::operation::{STATES, state_of, to_proto};
@@ -59,10 +59,6 @@ struct Filter {
 
 impl Filter {
     fn try_new(who: &Who, state: &State, wanted: v1::OperationFilter) -> Result<Self, ApiError> {
-        if state.feature_level() < FeatureLevel::RECORDS_OPERATIONS {
-            let reason = "are recorded once all members and conductors are upgraded";
-            return Err(Invalid::new("operations", "", reason).into());
-        }
         if let Some(unknown) = wanted.states.iter().find(|it| !STATES.contains(&it.as_str())) {
             let reason = format!("is not one of: {}", STATES.join(", "));
             return Err(Invalid::new("filter.states", unknown, reason).into());

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_domain::{Invalid, State};
 use prost::Message;
 use uuid::Uuid;
 
@@ -71,10 +71,8 @@ pub(crate) fn fill_at<M: Message>(
     let earlier = decode(token).and_then(|(_, revision)| revision);
     let revision = state.tip().revision.0.min(earlier.unwrap_or(u64::MAX));
     let (page, mut next) = fill(items, size);
-    // Older members refuse the longer token.
-    if let Some((id, _)) = decode(&next)
-        && state.feature_level() >= FeatureLevel::BINDS_ORDERS
-    {
+
+    if let Some((id, _)) = decode(&next) {
         next = BASE64.encode([id.as_bytes().as_slice(), &revision.to_be_bytes()].concat());
     }
     (page, next, revision)

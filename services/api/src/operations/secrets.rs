@@ -153,9 +153,8 @@ impl Api {
             seal_stored_drive(keys, &mut sealed)?;
         }
         if sealed != *body {
-            let mut terms = Terms::default();
-            terms.keeps_labels = self.ledger.look(State::labels_writes);
-            let sealed = sealed.with_terms(terms, self.ledger.look(State::feature_level));
+            let terms = Terms { keeps_labels: true, ..Terms::default() };
+            let sealed = sealed.with_terms(terms);
             self.commit(vec![Caller::once(requester.who.actor()).command(sealed)]).await?;
         }
         Ok(())
@@ -166,7 +165,6 @@ fn name_of(state: &State, holder: DriveHolder) -> String {
     let name = match holder {
         DriveHolder::Node(id, _) => state.node(id).map(|it| format!("node {}", it.label())),
         DriveHolder::Rollout(id) => state.rollout(id).map(|it| format!("rollout {}", it.label())),
-        _ => None,
     };
     name.unwrap_or_default()
 }

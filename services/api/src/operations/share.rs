@@ -70,6 +70,7 @@ impl Api {
         _requester: &Requester,
         request: v1::FollowShareRequest,
     ) -> Result<ResponseStream<ShareUpdate>, ApiError> {
+        super::conductor::check_level(request.feature_level)?;
         let follower = Follower {
             conductor: ConductorId::try_new(&request.conductor_id)?,
             publishes: request.publishes,
@@ -149,7 +150,7 @@ struct Router {
 pub(crate) async fn route(ledger: Ledger, mut subscriptions: mpsc::Receiver<Subscription>) {
     let mut tips = ledger.applied();
     let mut router =
-        Router { state: State::initial(), followers: Vec::new(), subscribers: Vec::new() };
+        Router { state: State::default(), followers: Vec::new(), subscribers: Vec::new() };
     loop {
         let revision = router.state.tip().revision;
         let is_any_behind =
@@ -176,7 +177,7 @@ pub(crate) async fn route(ledger: Ledger, mut subscriptions: mpsc::Receiver<Subs
             answer.send(router.state.clone()).ok();
         }
         if router.subscribers.is_empty() {
-            router.state = State::initial();
+            router.state = State::default();
         }
         if reached > 1 {
             sleep(PAUSE_PER_CONDUCTOR * (reached - 1)).await;
@@ -231,8 +232,7 @@ async fn changes(
     if count > EVENTS_PER_ROUND_MAX {
         return Err(RoundError::TooMany { count });
     }
-    let visits_all_nodes = !before.conductors().eq(after.conductors())
-        || before.feature_level() != after.feature_level();
+    let visits_all_nodes = !before.conductors().eq(after.conductors());
     if count <= EVENTS_INLINE_MAX && !visits_all_nodes {
         return compute(ledger, &before, after, followers);
     }

@@ -1,6 +1,6 @@
 //! The progress of an upgrade: the feature level, and the version of each process.
 
-use bessemer_domain::{FeatureLevel, State};
+use bessemer_domain::FeatureLevel;
 use bessemer_proto::v1;
 use bessemer_wire::ApiError;
 use futures::future::join_all;
@@ -34,8 +34,8 @@ impl Api {
         }
         let mut versions = v1::Versions::default();
         versions.processes = join_all(queries).await;
-        versions.feature_level = self.ledger.look(State::feature_level).0;
-        versions.supported_feature_level = FeatureLevel::SUPPORTED.0;
+        versions.feature_level = super::cluster::feature_level(&self.ledger.status()).0;
+        versions.supported_feature_level = FeatureLevel::CURRENT.0;
         versions
     }
 

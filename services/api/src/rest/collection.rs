@@ -303,7 +303,7 @@ pub(super) async fn update<C: Collection>(
     patch.fields().try_for_each(|field| check_settable::<C>(&asked, &field, false))?;
     let id = rewrite::<C>(&rest, &asked, &reference, &body, &|fields| patch.apply(fields)).await?;
     let repeated = rest.api.ledger.look(|state| {
-        let item = (C::KIND.all)(state).get(id).filter(|_| state.labels_writes())?;
+        let item = (C::KIND.all)(state).get(id)?;
         C::repeated_write(&patch, item)
     });
     if let Some(write) = repeated {

@@ -196,7 +196,7 @@ const fn http_status(code: ErrorCode) -> StatusCode {
         | ErrorCode::NoConductorOnline
         | ErrorCode::ConductorUnreachable
         | ErrorCode::NoImageCache
-        | ErrorCode::NotYetSupported
+        | ErrorCode::Upgrading
         | ErrorCode::Stopping => StatusCode::SERVICE_UNAVAILABLE,
         // Not 503, which Ironic's clients retry.
         ErrorCode::OutcomeForgotten => StatusCode::GATEWAY_TIMEOUT,

@@ -21,7 +21,6 @@ pub(super) const fn as_request(remedy: Remedy) -> Option<&'static str> {
         Remedy::OmitBootWait => "not available; only gRPC waits for a boot",
         Remedy::ConfigureNetwork => "PATCH /v1/ports/PORT, or POST /v1/nodes/NODE/vifs",
         Remedy::CheckServices => "retry, or ask an operator of the site",
-        _ => return None,
     })
 }
 

@@ -4,7 +4,7 @@ use super::asked::RequestContext;
 
 use bessemer_domain::model::node::Trait;
 use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec};
-use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{ApiError, mask, template};
 use serde_json::{Value, json};
@@ -125,7 +125,7 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
 
     fn spec(
         fields: &Fields,
-        state: &State,
+        _state: &State,
         found: Option<&TemplateSpec>,
     ) -> Result<TemplateSpec, Fault> {
         if fields.flag("disable_ramdisk")? == Some(true) {
@@ -142,8 +142,6 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
             }
             owner.clear();
         }
-        // Below this level every runbook is public, and orders are not kept.
-        let is_current = state.feature_level() >= FeatureLevel::MATCHES_IRONIC;
         let given = steps_of("steps", fields.get("steps"))?;
         let (orders, steps) = match found.filter(|found| steps(found) == *fields.get("steps")) {
             // The client sent the steps back unchanged, with their secrets masked.
@@ -169,10 +167,10 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
             steps,
             traits: value::texts("traits", fields.get("traits"))?,
             owner,
-            // The default is left out, so that it needs no feature level.
-            public: (IS_RUNBOOK && !public.unwrap_or(!is_current)).then_some(false),
+
+            public: (IS_RUNBOOK && !public.unwrap_or(false)).then_some(false),
             defer_checks: false,
-            orders: if is_current { orders } else { Vec::new() },
+            orders,
             extra: fields.object("extra")?,
         };
         spec.defer_checks = template::spec_from_proto(Some(&spec)).is_err();

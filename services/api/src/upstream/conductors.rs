@@ -207,10 +207,7 @@ pub(crate) async fn probe(
         Code::InvalidArgument => {
             Err(Invalid::new("driver_info", "", format!("is invalid: {}", status.message())).into())
         }
-        Code::Unimplemented | Code::PermissionDenied => Err(Failure::NotYetSupported {
-            message: format!("the conductor at {address} cannot probe BMCs; upgrade it"),
-        }
-        .into()),
+
         Code::DeadlineExceeded => {
             let mut response = ProbeBmcResponse::default();
             response.error = format!("the BMC was not read in time: {}", status.message());

@@ -6,7 +6,6 @@ use bessemer_domain::model::site::{Host, Site, ports};
 use bessemer_proto::v1::host_service_client::HostServiceClient;
 use bessemer_proto::{FILE_METADATA, v1};
 use bessemer_runtime::clock::Reading;
-use bessemer_runtime::text::legacy;
 use bessemer_runtime::tls::{Transport, unauthenticated_channel};
 use tonic::Status;
 use tonic::transport::Channel;
@@ -74,7 +73,7 @@ pub(crate) async fn restart_obstacle(
         Err(status) => return Err(status),
     };
     let named = status.metadata().get(FILE_METADATA).and_then(|it| it.to_str().ok());
-    let file = named.unwrap_or_else(|| legacy::file_of_objection(status.message())).to_owned();
+    let file = named.unwrap_or_default().to_owned();
     Ok(Some(Obstacle { file, message: status.message().to_owned() }))
 }
 

@@ -71,7 +71,10 @@ async fn fleet(api: &Running) {
                 serde_json::to_vec(&Command::new(id, actor, at, body)).unwrap()
             })
         });
-        let request = v1::ProposeRequest { commands: commands.collect() };
+        let request = v1::ProposeRequest {
+            commands: commands.collect(),
+            feature_level: bessemer_domain::FeatureLevel::CURRENT.0,
+        };
         for outcome in api.client.propose(request).await.unwrap().outcomes {
             serde_json::from_slice::<Outcome>(&outcome).unwrap().unwrap();
         }

@@ -1,10 +1,9 @@
-//! Conductors: their leases, their progress, their replicas.
+//! Conductors: their leases and their progress.
 
 use std::time::Duration;
 
-use bessemer_domain::State;
 use bessemer_proto::v1;
-use bessemer_proto::v1::replicate_response::Update;
+
 use tokio::time::{Instant, sleep};
 
 use crate::member::{CONDUCTOR, Running, verb};
@@ -63,47 +62,11 @@ async fn progress_is_shown_while_its_step_runs() {
 }
 
 #[tokio::test]
-async fn replication_sends_state_then_events() {
+async fn conductor_of_another_feature_level_is_told_to_restart() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
-    api.create("n").await;
-    let mut stream =
-        api.client.replicate(v1::ReplicateRequest { after_revision: 0 }).await.unwrap();
-    let mut encoded = Vec::new();
-    let mut replica: State = loop {
-        match stream.message().await.unwrap().unwrap().update.unwrap() {
-            Update::StateSlice(slice) => encoded.extend_from_slice(&slice),
-            Update::StateEnd(end) => {
-                assert_eq!(end.revision, api.revision().await);
-                break serde_json::from_slice(&encoded).unwrap();
-            }
-            Update::Events(batch) => panic!("{batch:?} came before the state's end"),
-        }
-    };
-    api.client.manage_node(verb("n")).await.unwrap();
-    let status = api.client.get_status(v1::GetStatusRequest {}).await.unwrap();
-    let resumed_after = replica.tip().revision.0;
-    while replica.tip().revision.0 < status.revision {
-        let Some(Update::Events(batch)) = stream.message().await.unwrap().unwrap().update else {
-            panic!("only events follow the state");
-        };
-        for event in batch.events {
-            replica.evolve(&bessemer_wire::event::from_proto(&event).unwrap());
-        }
-    }
-    assert_eq!(replica.tip().hash.0.to_vec(), status.hash);
-
-    let request = v1::ReplicateRequest { after_revision: resumed_after };
-    let mut stream = api.client.replicate(request).await.unwrap();
-    let first = loop {
-        let Some(Update::Events(batch)) = stream.message().await.unwrap().unwrap().update else {
-            panic!("a replica that resumes needs no state");
-        };
-        // An empty batch is a keepalive.
-        if let Some(first) = batch.events.first() {
-            break first.revision;
-        }
-    };
-    assert_eq!(first, resumed_after + 1);
+    let request = v1::HeartbeatRequest { conductor_id: CONDUCTOR.to_owned(), ..Default::default() };
+    let refused = api.client.heartbeat(request).await.remove(0).unwrap_err();
+    assert!(refused.to_string().contains("restart this conductor with that version"), "{refused}");
     api.stop().await;
 }

@@ -21,7 +21,7 @@ fn spec(password: &str, verify_ca: &str) -> v1::NodeSpec {
 async fn the_login_and_the_pin_are_replaced_and_other_differences_are_listed() {
     let dir = tempfile::tempdir().unwrap();
     let keys = dir.path().join("keys");
-    std::fs::write(&keys, bessemer_secrets::draw_key().unwrap()).unwrap();
+    std::fs::write(&keys, bessemer_secrets::generate_key()).unwrap();
     let api =
         Running::start_by(&dir.path().join("data"), |it| it.secret_keys_file = Some(keys)).await;
     api.register_with(&["redfish"]).await;

@@ -147,7 +147,14 @@ impl Running {
             body,
         );
         let commands = vec![serde_json::to_vec(&command).unwrap()];
-        let answer = self.client.propose(v1::ProposeRequest { commands }).await.unwrap();
+        let answer = self
+            .client
+            .propose(v1::ProposeRequest {
+                commands,
+                feature_level: bessemer_domain::FeatureLevel::CURRENT.0,
+            })
+            .await
+            .unwrap();
         serde_json::from_slice(&answer.outcomes[0]).unwrap()
     }
 
@@ -156,6 +163,9 @@ impl Running {
             conductor_id: CONDUCTOR.to_owned(),
             incarnation: self.incarnation.to_string(),
             progress,
+            condition: Some(bessemer_proto::message!(v1::ConductorCondition {
+                feature_level: bessemer_domain::FeatureLevel::CURRENT.0
+            })),
             ..Default::default()
         };
         let answer = self.client.heartbeat(request).await.remove(0);

@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bessemer_domain::Invalid;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{BootMode, Inventory, Node, OfferedStep};
 use bessemer_domain::process::task::plan_of;
-use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::v1::agent_message::Message as FromAgent;
 use bessemer_proto::v1::agent_session_service_server::AgentSessionService;
 use bessemer_proto::v1::conductor_message::Message as ToAgent;
@@ -95,6 +95,32 @@ pub(crate) struct Sessions {
     number: Arc<AtomicU64>,
 }
 
+/// The program that the machine runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AgentKind {
+    /// Bessemer's own, which does every task.
+    Own,
+    /// ironic-python-agent. Except in an inspection, its inventory is the recorded one.
+    Python,
+    /// Bessemer's own from before version 0.4.0, which could erase the wrong disks. It gets no task.
+    Outdated,
+}
+
+impl AgentKind {
+    fn of(hello: &AgentHello) -> Self {
+        match hello.agent_version.as_str() {
+            PYTHON_AGENT => Self::Python,
+            // This is the newest ability that version 0.4.0 announces.
+            _ if hello.loads_kernels => Self::Own,
+            _ => Self::Outdated,
+        }
+    }
+
+    pub(crate) fn is_own(self) -> bool {
+        self == Self::Own
+    }
+}
+
 /// One connected agent.
 #[derive(Debug, Clone)]
 pub(crate) struct Session {
@@ -108,23 +134,14 @@ pub(crate) struct Session {
     pub(crate) plugin_faults: Arc<[String]>,
     /// The mode in which the machine booted the agent, if the agent can tell.
     pub(crate) boot_mode: Option<BootMode>,
-    pub(crate) honours_disk_policy: bool,
-    pub(crate) can_wait_for_disks: bool,
-    pub(crate) installs_cached_containers: bool,
-    pub(crate) can_stage: bool,
-    pub(crate) can_relay: bool,
-    pub(crate) examines_disks: bool,
-    pub(crate) surveys_disks: bool,
-    pub(crate) labels_arrays: bool,
-    pub(crate) loads_kernels: bool,
-    /// Except in an inspection, the inventory of such an agent is the recorded one.
-    pub(crate) is_python_agent: bool,
-    pub(crate) supports_playbooks: bool,
+
+    pub(crate) kind: AgentKind,
+
     pub(crate) has_ssh_login: bool,
-    pub(crate) reports_media: bool,
+
     pub(crate) storage_without_driver: Arc<[String]>,
     pub(crate) network_without_driver: Arc<[String]>,
-    pub(crate) can_find_root_device: bool,
+
     token_digest: String,
     /// Weak, so that a step which still holds an ended session does not keep its stream open.
     outbox: mpsc::WeakSender<Result<ConductorMessage, Status>>,
@@ -262,8 +279,10 @@ impl Sessions {
         let (heard_in, heard) = watch::channel(());
         let messages = messages.inspect_ok(move |_| heard_in.send_replace(()));
         let started_task = StartedTask::default();
-        let inventory = recordable_inventory(&self.cluster, hello.inventory);
+        let kind = AgentKind::of(&hello);
+        let inventory = bessemer_wire::inventory::from_proto(hello.inventory.unwrap_or_default());
         let steps = hello.steps.into_iter().map(bessemer_wire::step::offered_from_proto);
+
         let session = Session {
             number,
             address,
@@ -271,23 +290,16 @@ impl Sessions {
             steps: steps.collect(),
             plugin_faults: hello.plugin_faults.into(),
             boot_mode: hello.boot_mode.parse().ok(),
-            installs_cached_containers: hello.installs_cached_containers,
-            can_stage: hello.can_stage,
-            can_relay: hello.can_relay,
-            examines_disks: hello.examines_disks,
-            surveys_disks: hello.surveys_disks,
-            labels_arrays: hello.labels_arrays,
-            loads_kernels: hello.loads_kernels,
-            is_python_agent: hello.agent_version == PYTHON_AGENT,
-            supports_playbooks: hello.supports_playbooks,
+
+            kind,
+
             has_ssh_login: hello.has_ssh_login,
-            reports_media: hello.reports_media,
+
             storage_without_driver: hello.storage_without_driver.into(),
             network_without_driver: hello.network_without_driver.into(),
-            can_find_root_device: hello.can_find_root_device,
+
             token_digest,
-            honours_disk_policy: hello.honours_disk_policy,
-            can_wait_for_disks: hello.can_wait_for_disks,
+
             outbox: outbox.downgrade(),
             updates,
             started_task: started_task.clone(),
@@ -384,7 +396,9 @@ impl Agents for Sessions {
 
     async fn is_alive(&self, node: NodeId) -> bool {
         // The adapter for ironic-python-agent runs here, and sends heartbeats by itself.
-        let Some(session) = self.get(node).filter(|it| !it.is_python_agent) else { return false };
+        let Some(session) = self.get(node).filter(|it| it.kind != AgentKind::Python) else {
+            return false;
+        };
         let mut heard = session.heard;
         heard.mark_unchanged();
         matches!(timeout(HEARTBEAT * 3 / 2, heard.changed()).await, Ok(Ok(())))
@@ -404,18 +418,6 @@ impl Agents for Sessions {
         session.outbox.upgrade()?.send(Ok(message)).await.ok()?;
         Some(session.updates.clone())
     }
-}
-
-/// An agent's inventory, without the fields that members below feature level 5 cannot record.
-pub(crate) fn recordable_inventory(
-    cluster: &Cluster,
-    reported: Option<bessemer_proto::v1::Inventory>,
-) -> Inventory {
-    let mut inventory = bessemer_wire::inventory::from_proto(reported.unwrap_or_default());
-    inventory
-        .details
-        .take_if(|_| cluster.replica.look(State::feature_level) < FeatureLevel::MATCHES_IRONIC);
-    inventory
 }
 
 type SessionStream = Pin<Box<dyn Stream<Item = Result<ConductorMessage, Status>> + Send>>;

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use bessemer_domain::machine::rules::identity::completed_identity;
 use bessemer_domain::machine::rules::identity::{describe_change, describe_unknown};
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::likeness;
 use bessemer_domain::model::node::{Likeness, SystemIdentity};
 use bessemer_domain::model::observation::Observation;
 use bessemer_hardware::{Bmc, HardwareError, SystemInfo};
@@ -165,12 +167,12 @@ pub(crate) async fn compare(
     let Some(node) = state.node(id) else { return Ok(()) };
     let recorded = &node.machine.identity;
     let warning = || cluster.replica.look(|state| state.warnings(id).get(&Topic::Machine).cloned());
-    let likeness = state.compare_identity(recorded, &seen);
+    let likeness = likeness(recorded, &seen);
     if likeness == Likeness::Unknown {
         return Err(BmcError::Unidentified(describe_unknown(node, &seen)));
     }
     let is_other = likeness != Likeness::Same;
-    let is_new = state.completed_identity(recorded, seen.clone()) != *recorded;
+    let is_new = completed_identity(recorded, seen.clone()) != *recorded;
     if is_other || is_new || warning().is_some() {
         // A conductor that has lost its claim sends no request anyway.
         cluster.observe(id, epoch, Observation::BmcIdentity(seen.clone())).await.ok();

@@ -115,10 +115,10 @@ pub(crate) async fn inject_nmi(
     requested_at: Timestamp,
     until: Timestamp,
 ) -> Result<PowerState, PowerError> {
-    let (is_begun, level) = {
+    let is_begun = {
         let state = control.gate.cluster.replica.state();
         let request = state.node(node).and_then(|node| node.power.request.as_ref());
-        (request.is_some_and(|request| request.is_begun), state.feature_level())
+        request.is_some_and(|request| request.is_begun)
     };
     if is_begun {
         return Err(PowerError::NmiUncertain);
@@ -130,8 +130,8 @@ pub(crate) async fn inject_nmi(
     let deadline = deadline(control, node, until);
     let is_late = || std::time::Instant::now() >= deadline;
     let begin = CommandBody::BeginPower { node, epoch: epoch.0, requested_at };
-    // Older members do not know this command.
-    if !is_late() && level >= begin.feature_level() {
+
+    if !is_late() {
         control
             .gate
             .cluster

@@ -2,7 +2,6 @@
 //! conductor.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
@@ -50,15 +49,14 @@ pub(crate) struct Found {
 #[derive(Debug, Clone)]
 pub(crate) struct Directory {
     replica: Replica,
-    /// Set while the replica is the whole state, from an older member that cannot be asked.
-    is_whole: Arc<AtomicBool>,
+
     members: Arc<Members>,
     lookups: Arc<Semaphore>,
 }
 
 impl Directory {
-    pub(crate) fn new(replica: Replica, is_whole: Arc<AtomicBool>, members: Arc<Members>) -> Self {
-        Self { replica, is_whole, members, lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)) }
+    pub(crate) fn new(replica: Replica, members: Arc<Members>) -> Self {
+        Self { replica, members, lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)) }
     }
 
     pub(crate) async fn node(&self, id: NodeId) -> Result<Option<Found>, Unavailable> {
@@ -74,15 +72,11 @@ impl Directory {
         self.find(|state| lookup::by_address(state, &addresses).cloned(), request).await
     }
 
-    /// Whether a UEFI HTTP client that no port identifies gets the deploy ramdisk. An older member
-    /// has no objection.
+    /// Whether a UEFI HTTP client that no port identifies gets the deploy ramdisk.
     pub(crate) async fn expects_http_client(
         &self,
         mac_addresses: Vec<String>,
     ) -> Result<bool, Unavailable> {
-        if self.is_whole.load(Ordering::Relaxed) {
-            return Ok(true);
-        }
         let request = FindNodeRequest { mac_addresses, is_http_boot: true, ..Default::default() };
         Ok(!self.ask(request).await?.is_unexpected)
     }
@@ -92,9 +86,6 @@ impl Directory {
         let of_site = self
             .replica
             .look(|state| state.site().value(settings::AGENT_PARAMETERS.name).to_owned());
-        if self.is_whole.load(Ordering::Relaxed) {
-            return Ok(of_site);
-        }
         let request = FindNodeRequest { node_id: node.to_string(), ..Default::default() };
         Ok(match self.ask(request).await?.rest_url.as_str() {
             "" => of_site,
@@ -121,13 +112,12 @@ impl Directory {
         locally: impl FnOnce(&State) -> Option<Node>,
         request: FindNodeRequest,
     ) -> Result<Option<Found>, Unavailable> {
-        let is_whole = self.is_whole.load(Ordering::Relaxed);
         let found = self.replica.look(|state| {
             let node = locally(state)?;
             let source_access = bessemer_wire::source_access::of_deployment(state, &node);
             Some(Found { secrets: state.url_secrets(node.id).clone(), source_access, node })
         });
-        if found.is_some() || is_whole {
+        if found.is_some() {
             // A machine that boots from the network must not get the installer of a held plan.
             return Ok(
                 found.filter(|it| !self.replica.look(|state| state.has_held_work(it.node.id)))
@@ -137,10 +127,9 @@ impl Directory {
         if node.is_empty() {
             return Ok(None);
         }
-        // A member below feature level 6 sends no secrets.
-        let secrets = if url_secrets.is_empty() { b"{}".as_slice() } else { &url_secrets };
+
         let found = serde_json::from_slice(&node).and_then(|node| {
-            Ok(Some(Found { node, secrets: serde_json::from_slice(secrets)?, source_access }))
+            Ok(Some(Found { node, secrets: serde_json::from_slice(&url_secrets)?, source_access }))
         });
         found.map_err(|error| {
             tracing::error!(%error, "cannot read a node from a member; upgrade this conductor");

@@ -1,21 +1,17 @@
-//! Follows the cluster: this conductor's share of the state, then its changes. Older members send
-//! the whole state and every event.
+//! Follows the cluster: this conductor's share of the state, then its changes.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bessemer_access::ClusterChannel as Channel;
+use bessemer_domain::FeatureLevel;
 use bessemer_domain::machine::Change;
 use bessemer_domain::process::outbox::Notice;
 use bessemer_domain::queries::effects::{Touched, touched};
 use bessemer_domain::queries::share::Follower;
 use bessemer_domain::{EventHash, Revision, SealedEvent, State, Subject, Tip};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
-use bessemer_proto::v1::replicate_response::Update;
-use bessemer_proto::v1::{
-    Event, FollowShareRequest, ReplicateRequest, ReplicateResponse, ShareTip, ShareUpdate,
-};
+use bessemer_proto::v1::{Event, FollowShareRequest, ShareTip, ShareUpdate};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
@@ -35,8 +31,7 @@ const CHANGES_WAITING: usize = 1024;
 pub(crate) struct Followers {
     /// The share to request.
     pub(crate) follower: Follower,
-    /// Whether the replica holds the whole state.
-    pub(crate) is_whole: Arc<AtomicBool>,
+
     pub(crate) state: watch::Sender<State>,
     /// The nodes to reconcile.
     pub(crate) changes: mpsc::Sender<Vec<Touched>>,
@@ -60,49 +55,28 @@ pub(crate) async fn follow(members: Arc<Members>, mut followers: Followers) {
     }
 }
 
-/// The stream that a member offers.
-enum Updates {
-    Share(Streaming<ShareUpdate>),
-    Whole(Streaming<ReplicateResponse>),
-}
-
 async fn follow_one(members: &Members, followers: &mut Followers) -> Result<(), Status> {
-    // A share cannot be continued with every event.
-    let after_revision = if followers.is_whole() { followers.tip().revision.0 } else { 0 };
     let follower = followers.follower.clone();
-    let updates =
-        members.ask("follow the cluster", |channel| open(channel, &follower, after_revision)).await;
+    let updates = members.ask("follow the cluster", |channel| open(channel, &follower)).await;
     let member = members.current();
-    let ended = match updates {
-        Updates::Share(updates) => follow_share(updates, followers).await,
-        Updates::Whole(updates) => follow_whole(updates, followers).await,
-    };
-    if ended.as_ref().is_err_and(|status| status.code() == Code::DeadlineExceeded) {
+    let ended = follow_share(updates, followers).await;
+    // A share that cannot be read comes from a member of another version.
+    if ended.as_ref().is_err_and(|it| matches!(it.code(), Code::DeadlineExceeded | Code::DataLoss))
+    {
         members.fail_over(&member);
     }
     ended
 }
 
-async fn open(
-    channel: Channel,
-    follower: &Follower,
-    after_revision: u64,
-) -> Result<Updates, Status> {
+async fn open(channel: Channel, follower: &Follower) -> Result<Streaming<ShareUpdate>, Status> {
     let mut client =
         ConductorServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
     let request = FollowShareRequest {
         conductor_id: follower.conductor.to_string(),
         publishes: follower.publishes,
+        feature_level: FeatureLevel::CURRENT.0,
     };
-    match client.follow_share(request).await {
-        // An older member with TLS denies a method that it does not know.
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            Ok(Updates::Whole(
-                client.replicate(ReplicateRequest { after_revision }).await?.into_inner(),
-            ))
-        }
-        response => Ok(Updates::Share(response?.into_inner())),
-    }
+    Ok(client.follow_share(request).await?.into_inner())
 }
 
 async fn next<T>(updates: &mut Streaming<T>) -> Result<Option<T>, Status> {
@@ -123,7 +97,7 @@ async fn follow_share(
         let gained =
             if slices.is_empty() { None } else { Some(decode(std::mem::take(&mut slices)).await?) };
         match gained {
-            Some(share) if is_first => followers.replace(share, false).await,
+            Some(share) if is_first => followers.replace(share).await,
             gained => {
                 followers
                     .advance(&std::mem::take(&mut events), &update.forgotten, gained.as_ref(), &tip)
@@ -135,87 +109,38 @@ async fn follow_share(
     Ok(())
 }
 
-async fn follow_whole(
-    mut updates: Streaming<ReplicateResponse>,
-    followers: &mut Followers,
-) -> Result<(), Status> {
-    let mut slices = Vec::new();
-    while let Some(message) = next(&mut updates).await? {
-        match message.update {
-            Some(Update::StateSlice(slice)) => slices.extend_from_slice(&slice),
-            Some(Update::StateEnd(_)) => {
-                followers.replace(decode(std::mem::take(&mut slices)).await?, true).await
-            }
-            Some(Update::Events(batch)) => {
-                followers.fold(following(followers.tip(), batch.events)?).await
-            }
-            None => {}
-        }
-    }
-    Ok(())
-}
-
 /// Decodes on a blocking thread: a large state would hold up heartbeats.
 async fn decode(state: Vec<u8>) -> Result<State, Status> {
     let decoded = tokio::task::spawn_blocking(move || State::decode(&state)).await;
-    decoded.map_err(data_loss)?.map_err(data_loss)
+    decoded.map_err(data_loss)?.map_err(|error| {
+        data_loss(format!("the member's state cannot be read: {error}; if it runs an earlier version, run `bessemer cluster upgrade`"))
+    })
 }
 
 fn data_loss(error: impl std::fmt::Display) -> Status {
     Status::data_loss(error.to_string())
 }
 
-/// The events after `tip`, or an error if any is invalid. Skips earlier ones, which a member may
-/// resend after a reconnect.
-fn following(mut tip: Tip, events: Vec<Event>) -> Result<Vec<SealedEvent>, Status> {
-    let mut following = Vec::with_capacity(events.len());
-    for event in events {
-        let sealed = bessemer_wire::event::from_proto(&event)?;
-        let (revision, hash) = (sealed.record.revision, sealed.hash);
-        if revision <= tip.revision {
-            continue;
-        }
-        if revision != tip.revision.next() || hash != tip.hash.chain(&sealed.bytes) {
-            let message = format!("event {revision} does not follow {}", tip.revision);
-            return Err(Status::data_loss(message));
-        }
-        tip = Tip { revision, hash };
-        following.push(sealed);
-    }
-    Ok(following)
-}
-
 impl Followers {
     /// Also returns the receiving ends of the work loop and of the publisher.
     pub(crate) fn new(
         follower: Follower,
-        is_whole: Arc<AtomicBool>,
+
         state: watch::Sender<State>,
         metrics: Metrics,
     ) -> (Self, mpsc::Receiver<Vec<Touched>>, mpsc::Receiver<Notice>) {
         let (changes, for_work) = mpsc::channel(CHANGES_WAITING);
         let (notices, for_publisher) = mpsc::channel(CHANGES_WAITING);
         (
-            Self { follower, is_whole, state, changes, notices, has_missed: false, metrics },
+            Self { follower, state, changes, notices, has_missed: false, metrics },
             for_work,
             for_publisher,
         )
     }
 
-    /// The replica's newest event; revision 0 while it is empty.
-    fn tip(&self) -> Tip {
-        self.state.borrow().tip()
-    }
-
-    fn is_whole(&self) -> bool {
-        self.is_whole.load(Ordering::Relaxed)
-    }
-
     /// Replaces the replica's state. The publisher checks only the subjects that have changed.
-    async fn replace(&mut self, state: State, is_whole: bool) {
-        self.is_whole.store(false, Ordering::Relaxed);
+    async fn replace(&mut self, state: State) {
         let before = self.state.send_replace(state.clone());
-        self.is_whole.store(is_whole, Ordering::Relaxed);
         let is_behind = |subject: &Subject| {
             state.version_of(subject) != before.version_of(subject)
                 || state.publisher(subject) != before.publisher(subject)
@@ -270,20 +195,6 @@ impl Followers {
         applied.map_err(data_loss)
     }
 
-    /// Folds events into the replica in place. Nothing is copied unless a reader holds an older
-    /// state.
-    async fn fold(&mut self, events: Vec<SealedEvent>) {
-        let changed: Vec<_> = events.iter().map(|event| touched(&event.record.subject)).collect();
-        let before_move = changed.contains(&Touched::Every).then(|| self.state.borrow().clone());
-        self.state.send_modify(|state| {
-            for event in &events {
-                state.evolve(event);
-                self.metrics.note(state, &event.record);
-            }
-        });
-        self.tell_events(changed, events, before_move).await;
-    }
-
     async fn tell_events(
         &mut self,
         changed: Vec<Touched>,
@@ -318,8 +229,8 @@ mod tests {
         let (notices, mut heard) = mpsc::channel(1);
         let mut followers = Followers {
             follower: Follower { conductor: ConductorId::try_new("c").unwrap(), publishes: true },
-            is_whole: Arc::default(),
-            state: watch::Sender::new(State::initial()),
+
+            state: watch::Sender::new(State::default()),
             changes,
             notices,
             has_missed: false,

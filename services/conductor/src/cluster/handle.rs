@@ -91,9 +91,6 @@ impl Cluster {
     ) -> Result<(), Rejection> {
         let body =
             CommandBody::Observe { node, epoch: epoch.0, observation: Box::new(observation) };
-        if self.replica.look(|state| state.feature_level() < body.feature_level()) {
-            return Ok(());
-        }
         self.propose(body).await
     }
 }

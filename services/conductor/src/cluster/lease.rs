@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bessemer_access::ClusterChannel as Channel;
+use bessemer_domain::State;
 use bessemer_domain::model::conductor::Registration;
 use bessemer_domain::process::lease::{OwnLease, RegistrationStatus};
 use bessemer_domain::queries::readiness::Ramdisks;
@@ -60,6 +61,11 @@ pub(crate) async fn keep_lease(
     let mut own = OwnLease::default();
     let (mut registered_once, mut rests) = (false, false);
     let (mut leader, mut count) = (None, 0);
+    // Only a member of this conductor's feature level sends a share that can be read.
+    if stop.run_until_cancelled(heartbeats.cluster.replica.until(State::cluster_id)).await.is_none()
+    {
+        return;
+    }
     while stop.run_until_cancelled(beat.tick()).await.is_some() {
         let sent = Instant::now();
         let grant = heartbeat(&heartbeats, leader.filter(|_| count > 0)).await;
@@ -153,7 +159,7 @@ fn condition(heartbeats: &Heartbeats) -> ConductorCondition {
         certificate_expires_at: heartbeats.transport.certificate_expires_at().map(Into::into),
         stalled_seconds: heartbeats.metrics.stalled_for().as_secs(),
         said_at: Some(now.into()),
-        feature_level: FeatureLevel::SUPPORTED.0,
+        feature_level: FeatureLevel::CURRENT.0,
         has_bmc_address: heartbeats.has_bmc_address,
         ramdisks: Some(bessemer_wire::machine::ramdisks_to_proto(heartbeats.ramdisks)),
     }

@@ -96,7 +96,7 @@ impl Members {
         }
     }
 
-    /// Takes the voters from the leader's response to a heartbeat. Older members name none.
+    /// Takes the voters from the leader's response to a heartbeat.
     pub(super) fn report(&self, addresses: &[String]) {
         if !addresses.is_empty() {
             self.is_reported.store(true, Ordering::Relaxed);

@@ -15,7 +15,9 @@ use bessemer_access::ClusterChannel as Channel;
 use bessemer_domain::Subject;
 use bessemer_proto::v1::event_service_client::EventServiceClient;
 use bessemer_proto::v1::{Event, EventFilter, ListEventsRequest};
+use bessemer_wire::ErrorCode;
 use tonic::Status;
+use tonic_types::StatusExt;
 
 pub(crate) use directory::{Directory, Found, Unavailable};
 pub(crate) use follow::{Followers, follow};
@@ -47,6 +49,9 @@ impl Members {
             let member = self.current();
             match request(member.channel.clone()).await {
                 Ok(answer) => return answer,
+                Err(status) if is_upgrading(&status) => {
+                    tracing::warn!(error = status.message(), "{what}: waiting for the upgrade");
+                }
                 Err(status) => {
                     tracing::info!(error = status.message(), code = ?status.code(), "{what}: asking another member");
                 }
@@ -77,4 +82,8 @@ impl Members {
         let are_dropped = answer.events.is_empty() && answer.dropped_revision > 0;
         (!are_dropped).then_some(answer.events)
     }
+}
+
+fn is_upgrading(status: &Status) -> bool {
+    status.get_details_error_info().is_some_and(|it| it.reason == ErrorCode::Upgrading.reason())
 }

@@ -132,7 +132,10 @@ fn refused(command: &[u8], status: &Status) -> Rejection {
 async fn propose(members: &Members, commands: &[Vec<u8>]) -> Result<Vec<Outcome>, Status> {
     members
         .ask("propose commands", |channel| {
-            let request = ProposeRequest { commands: commands.to_vec() };
+            let request = ProposeRequest {
+                commands: commands.to_vec(),
+                feature_level: bessemer_domain::FeatureLevel::CURRENT.0,
+            };
             let mut client =
                 ConductorServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
             async move { settled(client.propose(request).await) }

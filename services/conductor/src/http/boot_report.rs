@@ -115,10 +115,9 @@ pub(crate) fn conductor_urls(replica: &Replica, node: &Node, own: Option<&str>) 
 pub(crate) async fn announce(cluster: Cluster, url: Option<String>) {
     let conductor = &cluster.own.id;
     let body = CommandBody::AnnounceHttpUrl { conductor: conductor.clone(), url: url.clone() };
-    let is_recorded = cluster.replica.until(|state| {
-        (state.feature_level() >= body.feature_level())
-            .then(|| state.http_url(conductor) == url.as_deref())
-    });
+    let is_recorded = cluster
+        .replica
+        .until(|state| state.cluster_id().map(|_| state.http_url(conductor) == url.as_deref()));
     if !is_recorded.await
         && let Err(rejection) = cluster.propose(body).await
     {

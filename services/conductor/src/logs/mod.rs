@@ -3,7 +3,6 @@
 //! A line goes to the log of the plan or power request that its node is running. Logs are soft
 //! state: they are kept here, within limits, and never enter the ledger.
 
-mod config;
 mod files;
 mod index;
 mod lines;
@@ -26,11 +25,11 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-pub use self::config::LogsConfig;
 use self::index::{Index, Key};
 use self::lines::Line;
 pub(crate) use self::lines::Source;
 use crate::cluster::replica::Replica;
+use crate::config::LogsConfig;
 
 /// A conductor that is killed loses the lines of this long.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);

@@ -2,8 +2,8 @@
 
 mod endpoint;
 mod error;
+mod logins;
 mod neutron;
-mod options;
 mod switch_service;
 
 use bessemer_domain::machine::rules::network::service_url;
@@ -14,11 +14,12 @@ use bessemer_domain::{Reason, State};
 
 use self::endpoint::InFlight;
 pub(crate) use self::error::{NetworkError, Retry};
+pub(crate) use self::logins::check_logins;
 pub(crate) use self::neutron::Neutron;
-pub use self::options::{NeutronConfig, Options, SwitchServiceConfig};
 use self::switch_service::SwitchService;
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
+use crate::config::{Config, NeutronConfig, SwitchServiceConfig};
 
 /// The node for which calls are made, and the claim under which they are made.
 pub(crate) struct Call<'a> {
@@ -66,11 +67,11 @@ pub(crate) struct Services {
 }
 
 impl Services {
-    pub(crate) fn new(options: &Options) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         let in_flight = InFlight::default();
         Self {
-            switches: SwitchService::new(options.ironic_networking.clone(), in_flight.clone()),
-            neutron: Neutron::new(options.neutron.clone(), in_flight),
+            switches: SwitchService::new(config.ironic_networking.clone(), in_flight.clone()),
+            neutron: Neutron::new(config.neutron.clone(), in_flight),
         }
     }
 

@@ -15,12 +15,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_domain::Revision;
 use bessemer_domain::model::conductor::PublishTarget;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::process::outbox::{self, Backlog, Cursor, Next, Notice};
-use bessemer_domain::{
-    CommandBody, Event, EventRecord, FeatureLevel, SealedEvent, State, Subject, Timestamp,
-};
+use bessemer_domain::{CommandBody, Event, EventRecord, SealedEvent, State, Subject, Timestamp};
 use bessemer_runtime::chain;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
@@ -100,10 +99,9 @@ pub(crate) async fn run(
 async fn announce(cluster: &Cluster, target: Option<PublishTarget>) {
     let conductor = cluster.own.id.clone();
     let is_due = cluster.replica.look(|state| {
-        state.feature_level() >= FeatureLevel::HOLDS_SITE
-            && state
-                .conductor(&conductor)
-                .is_some_and(|it| it.registration.incarnation == cluster.own.incarnation)
+        state
+            .conductor(&conductor)
+            .is_some_and(|it| it.registration.incarnation == cluster.own.incarnation)
             && state.publish_target(&conductor) != target
     });
     if is_due
@@ -233,7 +231,11 @@ async fn catch_up(
     last: u64,
 ) -> Result<(), PublishError> {
     let cluster_id = publisher.replica.until(State::cluster_id).await;
-    let mut cursor = stream.cursor(subject).await?;
+    let converted_at = publisher.replica.look(State::converted_at);
+    let (mut cursor, is_lost) = stream.cursor(subject, converted_at).await?;
+    if let Some(converted_at) = converted_at.filter(|_| is_lost) {
+        cursor.event_sequence = last_before(publisher, subject, converted_at).await;
+    }
     let mut events: Vec<_> = at_hand.iter().map(Message::of).collect();
     loop {
         let version = publisher.replica.look(|state| state.version_of(subject)).max(last);
@@ -269,6 +271,18 @@ async fn catch_up(
                     publisher.metrics.publishing_advanced();
                 }
             }
+        }
+    }
+}
+
+/// The sequence number of the subject's last event before a revision.
+async fn last_before(publisher: &Publisher, subject: &Subject, revision: Revision) -> u64 {
+    let mut sequence = 0;
+    loop {
+        let events = publisher.members.events_of(subject, sequence).await.unwrap_or_default();
+        match events.iter().rfind(|event| event.revision < revision.0) {
+            Some(event) => sequence = event.sequence,
+            None => return events.first().map_or(sequence, |first| first.sequence - 1),
         }
     }
 }

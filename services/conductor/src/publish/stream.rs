@@ -14,6 +14,7 @@ use bessemer_domain::process::outbox::{
     Acknowledgement, CURSOR_PREFIX, CURSOR_STREAM, Cursor, LIMIT_MARGIN_BYTES, LIMITED_DESCRIPTION,
     SEQUENCE_HEADER, STREAM,
 };
+use bessemer_domain::{FeatureLevel, Revision};
 use bessemer_domain::{SealedEvent, Subject, Timestamp};
 use bessemer_proto::v1::Event;
 use bessemer_wire::time;
@@ -33,6 +34,9 @@ const REVISION_HEADER: &str = "Bessemer-Revision";
 
 /// The event's chain hash, in hexadecimal.
 const HASH_HEADER: &str = "Bessemer-Hash";
+
+/// The feature level of the conductor that published the event.
+const LEVEL_HEADER: &str = "Bessemer-Feature-Level";
 const NAME_HEADER: &str = "Bessemer-Node-Name";
 
 /// JetStream drops a message whose id it saw within this time, even if the first one was deleted
@@ -201,16 +205,21 @@ impl EventStream {
         Timestamp::from(bessemer_runtime::clock::now() - max_age)
     }
 
-    /// How far a subject has been published.
-    pub(super) async fn cursor(&self, subject: &Subject) -> Result<Cursor, PublishError> {
+    /// How far a subject has been published, and whether the ledger has lost that last event.
+    pub(super) async fn cursor(
+        &self,
+        subject: &Subject,
+        converted_at: Option<Revision>,
+    ) -> Result<(Cursor, bool), PublishError> {
         match self.stream.get_last_raw_message_by_subject(&nats_subject(subject)).await {
-            Ok(message) => Ok(Cursor {
-                event_sequence: sequence_of(&message),
-                stream_sequence: message.sequence,
-            }),
-            Err(error) if matches!(error.kind(), LastRawMessageErrorKind::NoMessageFound) => {
-                Ok(Cursor { event_sequence: self.trimmed_upto(subject).await?, stream_sequence: 0 })
-            }
+            Ok(message) => Ok((
+                Cursor { event_sequence: sequence_of(&message), stream_sequence: message.sequence },
+                converted_at.is_some_and(|it| is_lost(&message, it)),
+            )),
+            Err(error) if matches!(error.kind(), LastRawMessageErrorKind::NoMessageFound) => Ok((
+                Cursor { event_sequence: self.trimmed_upto(subject).await?, stream_sequence: 0 },
+                false,
+            )),
             Err(error) => Err(server("read the newest event of a subject")(error)),
         }
     }
@@ -271,6 +280,7 @@ impl EventStream {
             .expected_last_subject_sequence(cursor.stream_sequence)
             .header(SEQUENCE_HEADER, message.sequence.to_string().as_str())
             .header(REVISION_HEADER, message.revision.to_string().as_str())
+            .header(LEVEL_HEADER, FeatureLevel::CURRENT.to_string().as_str())
             .header(HASH_HEADER, message.hash.as_str());
         let headers =
             node_name.into_iter().fold(headers, |headers, name| headers.header(NAME_HEADER, name));
@@ -316,6 +326,14 @@ impl EventStream {
     ) -> Result<PublishAck, jetstream::context::PublishError> {
         self.jetstream.send_publish(nats_subject(subject), message).await?.await
     }
+}
+
+/// Whether an earlier release published the event, and a crash then lost it. The conversion has
+/// given its revision to another event.
+fn is_lost(message: &StreamMessage, converted_at: Revision) -> bool {
+    let number = |name| message.headers.get(name).and_then(|it| it.as_str().parse::<u64>().ok());
+    number(REVISION_HEADER) >= Some(converted_at.0)
+        && number(LEVEL_HEADER) < Some(FeatureLevel::CURRENT.0.into())
 }
 
 fn sequence_of(message: &StreamMessage) -> u64 {

@@ -303,13 +303,9 @@ mod tests {
         let iso = listeners.deploy_iso(None).unwrap();
         let Files { mut listeners, url, ramdisk: served, .. } = listeners.files.unwrap();
         let listener = listeners.remove(0);
-        let replica = Replica::new(watch::channel(State::initial()).1);
+        let replica = Replica::new(watch::channel(State::default()).1);
         let members = Members::new(&[], &Transport::plain()).unwrap();
-        let router = network_boot::router(
-            Directory::new(replica, Arc::new(true.into()), members),
-            url,
-            served,
-        );
+        let router = network_boot::router(Directory::new(replica, members), url, served);
         tokio::spawn(async move { axum::serve(listener, router).await });
         let (address, path) = iso.strip_prefix("http://").unwrap().split_once('/').unwrap();
         let mut stream = TcpStream::connect(address).await.unwrap();

@@ -20,7 +20,6 @@ use bessemer_domain::queries::share::Follower;
 use bessemer_hardware::fake::AgentRunner;
 use bessemer_hardware::redfish::Redfish;
 use bessemer_image::permit::PermitKey;
-use bessemer_runtime::config::Binding;
 use bessemer_runtime::proxy::{Proxy, ProxyChoice};
 use bessemer_runtime::site_files::SiteFiles;
 use bessemer_runtime::tls::Transport;
@@ -53,7 +52,7 @@ use crate::http::network_boot::DeployRamdisk;
 use crate::images::{ImageCaches, Images};
 use crate::logs::{Logs, SavedLogs};
 use crate::metrics::Metrics;
-use crate::network::{self, Options};
+use crate::network;
 use crate::progress::ProgressBoard;
 use crate::reconcile::perform::Workers;
 use crate::reconcile::{health_checks, work};
@@ -105,11 +104,11 @@ struct Parts {
 }
 
 impl Parts {
-    async fn new(config: &Config, options: &Options) -> Result<Self, StartError> {
-        options.check().map_err(|it| StartError::Setting(it.to_string()))?;
+    async fn new(config: &Config) -> Result<Self, StartError> {
+        network::check_logins(config).map_err(|it| StartError::Setting(it.to_string()))?;
         let transport = listeners::transport(config)?;
         listeners::check_advertised(config, &transport)?;
-        options.bmc_address.iter().try_for_each(|it| files::check_bmc_address(config, *it))?;
+        config.bmc_address.iter().try_for_each(|it| files::check_bmc_address(config, *it))?;
         let ramdisk = match config.http.as_ref().and_then(|http| http.ramdisk_dir.clone()) {
             Some(dir) => {
                 let urls = config.http.as_ref().and_then(|http| http.ramdisk_api_urls.clone());
@@ -139,8 +138,8 @@ impl Parts {
             ),
             keys: config.secret_keys_file.as_deref().map(KeyRing::open).transpose()?,
             ramdisk,
-            networks: Arc::new(network::Services::new(options)),
-            proxy: Proxy::new(options.proxy.as_deref(), &options.no_proxy)
+            networks: Arc::new(network::Services::new(config)),
+            proxy: Proxy::new(config.proxy.as_deref(), &config.no_proxy)
                 .map(|own| ProxyChoice::new(own, SiteFiles::beside(config.tls.ca_file.as_deref())))
                 .map_err(|error| StartError::Setting(format!("proxy {error}")))?,
             transport,
@@ -153,15 +152,7 @@ impl Parts {
 /// # Errors
 /// As [`start`].
 pub async fn check(config: &Config) -> Result<(), StartError> {
-    check_with(config, &Options::default()).await
-}
-
-/// As [`check`], with the further keys of the file.
-///
-/// # Errors
-/// As [`start`].
-pub async fn check_with(config: &Config, options: &Options) -> Result<(), StartError> {
-    Parts::new(config, options).await.map(drop)
+    Parts::new(config).await.map(drop)
 }
 
 /// The files that a conductor with this configuration has for machines to boot.
@@ -194,48 +185,21 @@ pub async fn start(
     runner: AgentRunner,
     stop: CancellationToken,
 ) -> Result<Handle, StartError> {
-    start_with(config, &Binding::default(), runner, stop).await
-}
-
-/// As [`start`], for the cluster that `binding` names.
-///
-/// # Errors
-/// As [`start`].
-pub async fn start_with(
-    config: Config,
-    binding: &Binding,
-    runner: AgentRunner,
-    stop: CancellationToken,
-) -> Result<Handle, StartError> {
-    let options = Options { cluster_id: binding.cluster_id, ..Options::default() };
-    start_with_options(config, &options, runner, stop).await
-}
-
-/// As [`start`], with the further keys of the file.
-///
-/// # Errors
-/// As [`start`].
-pub async fn start_with_options(
-    config: Config,
-    options: &Options,
-    runner: AgentRunner,
-    stop: CancellationToken,
-) -> Result<Handle, StartError> {
-    let parts = Parts::new(&config, options).await?;
-    if let Some(cluster_id) = options.cluster_id {
+    let parts = Parts::new(&config).await?;
+    if let Some(cluster_id) = config.cluster_id {
         parts.members.cluster.bind(cluster_id);
     }
     let transport = parts.transport.clone();
     let listeners =
-        Listeners::bind(&config, options.bmc_address, transport, parts.ramdisk.clone()).await?;
+        Listeners::bind(&config, config.bmc_address, transport, parts.ramdisk.clone()).await?;
     let mut handle = Handle {
         address: listeners.address,
         metrics_address: listeners.metrics_address(),
         tasks: JoinSet::new(),
         stop: stop.child_token(),
     };
-    let saved_logs = SavedLogs::open(&options.logs).map_err(|error| {
-        let dir = options.logs.dir.clone().unwrap_or_default();
+    let saved_logs = SavedLogs::open(&config.logs).map_err(|error| {
+        let dir = config.logs.dir.clone().unwrap_or_default();
         StartError::Setting(format!("logs.dir {}: {error}", dir.display()))
     })?;
     assemble(config, parts, saved_logs, listeners, runner, &mut handle);
@@ -257,7 +221,7 @@ fn assemble(
     let progress = ProgressBoard::default();
 
     let (proposals, send_proposals) = Proposals::new(Arc::clone(&members), &id);
-    let (state_sender, state) = watch::channel(State::initial());
+    let (state_sender, state) = watch::channel(State::default());
     let (lease_sender, lease) = watch::channel(OwnLease::default());
     let cluster = Cluster {
         own: Arc::new(Identity { id: id.clone(), incarnation: Incarnation::new(Uuid::new_v4()) }),
@@ -267,12 +231,9 @@ fn assemble(
     };
     let logs = Logs::new(saved_logs, cluster.replica.clone());
     handle.tasks.spawn(logs.clone().maintain(handle.stop.clone()));
-    let is_whole = Arc::default();
-    let directory =
-        Directory::new(cluster.replica.clone(), Arc::clone(&is_whole), Arc::clone(&members));
+    let directory = Directory::new(cluster.replica.clone(), Arc::clone(&members));
     let follower = Follower { conductor: id.clone(), publishes: config.nats.is_some() };
-    let (followers, changes, notices) =
-        Followers::new(follower, is_whole, state_sender, metrics.clone());
+    let (followers, changes, notices) = Followers::new(follower, state_sender, metrics.clone());
     handle.spawn(cluster::learn(Arc::clone(&members)));
     handle.spawn(cluster::follow(Arc::clone(&members), followers));
 

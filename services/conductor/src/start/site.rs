@@ -44,8 +44,10 @@ impl SiteFollower {
             if let Some(ramdisk) = self.ramdisk.as_ref().filter(|_| !has_own_urls) {
                 ramdisk.api_urls.send_replace(site.urls(ports::MEMBER, api_urls));
             }
-            let mut rules = SiteRules::default();
-            rules.refused_certificates = site.refused_certificates();
+            let rules = SiteRules {
+                refused_certificates: site.refused_certificates(),
+                ..SiteRules::default()
+            };
             self.guard.follow(rules);
             telemetry::follow_site(site.commanded(settings::OTLP_ENDPOINT.name));
             while self.replica.look(|state| Arc::ptr_eq(state.site(), &site)) {

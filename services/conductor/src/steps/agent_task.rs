@@ -17,6 +17,7 @@ use super::context::{Context, bmc, read};
 use super::job::{Failure, Job};
 use super::stall::Stall;
 use super::{boot_agent, protection};
+use crate::agent::sessions::AgentKind;
 use crate::agent::sessions::{CheckedTask, Session, Updates};
 use bessemer_domain::model::node::StepKind;
 
@@ -163,6 +164,10 @@ async fn send(
     if let Task::Plugin(task) = &task {
         context.logs.hide(job.node, plugin_secrets::of_input(&task.input));
     }
+    if session.kind == AgentKind::Outdated {
+        let message = "the machine runs an agent from before version 0.4.0; rebuild the deploy ramdisk, and repeat the operation";
+        return Err(Failure::new(Reason::AgentTooOld, message));
+    }
     let start = StartTask {
         task_id: job.task_id(),
         epoch: job.epoch.0,
@@ -182,7 +187,7 @@ pub(super) fn stages(node: &Node) -> bool {
 
 /// An agent that does not know staging would write the partition tables too.
 fn check_can_stage(node: &Node, session: &Session) -> Result<(), Failure> {
-    if stages(node) && !session.can_stage {
+    if stages(node) && !session.kind.is_own() {
         let message = "this agent cannot stage images; boot a current Bessemer deploy ramdisk";
         return Err(Failure::new(Reason::AgentTooOld, message));
     }
@@ -190,7 +195,7 @@ fn check_can_stage(node: &Node, session: &Session) -> Result<(), Failure> {
 }
 
 fn check_erase_level(task: &EraseDevicesTask, session: &Session) -> Result<(), Failure> {
-    if task.minimum_level.is_empty() || session.reports_media {
+    if task.minimum_level.is_empty() || session.kind.is_own() {
         return Ok(());
     }
     let message =

@@ -44,7 +44,7 @@ pub(super) async fn check(
         return Ok(readiness::image::check(&node, None, spec, size_bytes, disk)?);
     }
     let mut candidates = inventory.clone();
-    if needs_root && session.can_find_root_device {
+    if needs_root && session.kind.is_own() {
         let hints = match is_choosable {
             true => Box::pin(root_disk::exact_hints(context, job, session)).await?,
             false => spec.root_device.clone(),

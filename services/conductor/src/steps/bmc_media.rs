@@ -41,8 +41,10 @@ pub(super) async fn listing(context: &Context, job: &Job) -> Result<Vec<ListedMe
     if let Ok(listing) = job.retry(|| bmc.storage()).await {
         return Ok(media_of(&listing));
     }
-    let mut listing = StorageListing::default();
-    listing.volumes = job.retry(|| bmc.volumes()).await?;
-    listing.drives = job.retry(|| bmc.drives()).await?;
+    let listing = StorageListing {
+        volumes: job.retry(|| bmc.volumes()).await?,
+        drives: job.retry(|| bmc.drives()).await?,
+        ..StorageListing::default()
+    };
     Ok(media_of(&listing))
 }

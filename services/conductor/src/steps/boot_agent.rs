@@ -230,10 +230,7 @@ async fn own_iso(context: &Context, job: &Job, node: &Node) -> Result<Option<Str
         let secrets = context.cluster.replica.url_secrets(node.id);
         return Ok(Some(Part::Iso.agent_url(base_url(node, url), node.id, &secrets)));
     }
-    let has_token = machine::can_record(context);
-    if !boots_own_iso(node, context.settings.ramdisks)
-        || (!has_token && node.spec.network_data.is_empty())
-    {
+    if !boots_own_iso(node, context.settings.ramdisks) {
         return Ok(None);
     }
     let url = context.settings.http_url.as_ref().filter(|_| context.settings.ramdisks.network);
@@ -245,10 +242,8 @@ async fn own_iso(context: &Context, job: &Job, node: &Node) -> Result<Option<Str
         );
         Failure::new(Reason::NotServed, message)
     })?;
-    let secret = has_token.then(Uuid::new_v4);
-    if let Some(secret) = secret {
-        let digest = crate::http::network_boot::iso_digest(secret);
-        machine::record(context, job, vec![MachineFact::BootToken(digest)]).await?;
-    }
-    Ok(Some(format!("{}{}", base_url(node, url), iso_path(node.id, secret))))
+    let secret = Uuid::new_v4();
+    let digest = crate::http::network_boot::iso_digest(secret);
+    machine::record(context, job, vec![MachineFact::BootToken(digest)]).await?;
+    Ok(Some(format!("{}{}", base_url(node, url), iso_path(node.id, Some(secret)))))
 }

@@ -84,9 +84,6 @@ pub(super) async fn set(
     mode: BootMode,
 ) -> Result<(), Failure> {
     let change = async {
-        if current.is_some() {
-            check_recordable(context, "boot mode")?;
-        }
         let bmc = bmc(context, job)?;
         job.retry(async || bmc.set_boot_mode(mode).await).await
     };
@@ -125,15 +122,4 @@ pub(super) async fn record_boot(
         return Ok(());
     }
     observe(context, job, Observation::BootSeen(boot)).await
-}
-
-/// Every change of a boot setting is an event.
-pub(super) fn check_recordable(context: &Context, setting: &str) -> Result<(), Failure> {
-    if machine::can_record(context) {
-        return Ok(());
-    }
-    let message = format!(
-        "the deployment must change the machine's {setting}, which the cluster can record only once all members are upgraded"
-    );
-    Err(Failure::new(Reason::FeatureLevelTooLow, message))
 }

@@ -6,7 +6,6 @@ use bessemer_domain::model::node::{BootChangeCause, BootMode, BootRequest, Machi
 use bessemer_domain::model::observation::Observation;
 use bessemer_hardware::{FirmwareChange, SystemInfo};
 
-use super::boot_mode::check_recordable;
 use super::context::{Context, bmc, node_of, observe, read};
 use super::job::{Failure, Job};
 use super::{boot_mode, machine, read_back};
@@ -133,7 +132,6 @@ pub(super) fn secure_boot_difference(wanted: bool, shown: Option<bool>) -> Optio
 }
 
 async fn enable_secure_boot(context: &Context, job: &Job) -> Result<(), Failure> {
-    check_recordable(context, "Secure Boot setting")?;
     // Recorded first: a conductor that takes over must know that tear-down has to undo it.
     machine::record(context, job, vec![MachineFact::SecureBoot(true, BootChangeCause::Deployment)])
         .await?;
@@ -149,7 +147,6 @@ async fn disable_secure_boot(
     if info.secure_boot.or(node_of(context, job)?.machine.secure_boot) != Some(true) {
         return Ok(());
     }
-    check_recordable(context, "Secure Boot setting")?;
     let bmc = bmc(context, job)?;
     job.retry(async || bmc.change_firmware(FirmwareChange::SecureBoot(false)).await).await?;
     if job.retry(|| bmc.system_info()).await?.secure_boot == Some(true) {

@@ -108,7 +108,6 @@ pub(super) async fn install(
     let task = Task::BootcInstall(Box::pin(install_task(context, job)).await?);
     match agent_task::perform(context, job, resume, task).await? {
         Some(TaskResult::BootcInstall(report)) => {
-            survey::record_by_name(context, job, &report.device).await?;
             survey::warn_of_boot(context, job, &report.boot_warnings).await?;
             Ok(StepResult::Installed(report_from_proto(report)))
         }
@@ -140,7 +139,7 @@ async fn install_task(context: &Context, job: &Job) -> Result<BootcInstallTask, 
         ..BootcInstallTask::default()
     };
     let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
-    if session.installs_cached_containers {
+    if session.kind.is_own() {
         let request = GetContainerManifestRequest {
             source: format!("oci://{}", container.reference),
             pull_secret,

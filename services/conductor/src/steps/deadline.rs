@@ -4,7 +4,6 @@ use std::pin::pin;
 
 use std::time::Duration;
 
-use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::node::StepKind;
 use bessemer_domain::model::observation::Observation;
 use tokio::time::{Instant, timeout_at};
@@ -76,11 +75,9 @@ pub(super) async fn allow(context: &Context, job: &Job, needed: Duration) {
         times.extension += now + time - until;
         times.until = Some(now + time);
     }
-    // Below this level, a conductor that takes over has the step's first deadline.
-    if context.cluster.replica.state().feature_level() >= FeatureLevel::EXTENDS_DEADLINES {
-        let seconds = u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
-        let extension = Observation::StepNeedsTime { plan: job.plan, index: job.index, seconds };
-        // A conductor that has lost its claim is about to be stopped.
-        observe(context, job, extension).await.ok();
-    }
+
+    let seconds = u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
+    let extension = Observation::StepNeedsTime { plan: job.plan, index: job.index, seconds };
+    // A conductor that has lost its claim is about to be stopped.
+    observe(context, job, extension).await.ok();
 }

@@ -15,7 +15,8 @@ use super::context::{Context, node_of, observe, read};
 use super::job::{Failure, Job};
 use super::view::{self, Wanted};
 use super::{agent_task, survey};
-use crate::agent::sessions::{Session, recordable_inventory};
+use crate::agent::sessions::AgentKind;
+use crate::agent::sessions::Session;
 
 /// The inventory to record. While a disk is missing, that is the last complete one.
 pub(super) async fn inventory(
@@ -27,9 +28,9 @@ pub(super) async fn inventory(
     record_missing_drivers(context, job, &session).await?;
     let wanted = wanted(context, job, &node, &session)?;
     let mut inventory = Inventory::clone(&session.inventory);
-    if session.is_python_agent {
+    if session.kind == AgentKind::Python {
         survey::record_for_python_agent(context, job, &inventory).await?;
-    } else if session.can_wait_for_disks || inventory != Inventory::default() {
+    } else if session.kind.is_own() || inventory != Inventory::default() {
         let (known, found) = Box::pin(view::take(context, job, &session, Some(&wanted))).await?;
         if found != Inventory::default() {
             Box::pin(survey::record(context, job, &session, &known)).await?;
@@ -43,7 +44,7 @@ pub(super) async fn inventory(
     if wanted.waits_for_neighbours {
         return Ok(inventory);
     }
-    if session.can_wait_for_disks
+    if session.kind.is_own()
         && context.cluster.replica.look(|state| awaits_lldp(state, &node, &inventory))
     {
         inventory.keep_neighbours(&Box::pin(hear_switches(context, job)).await?);
@@ -60,7 +61,7 @@ async fn hear_switches(context: &Context, job: &Job) -> Result<Inventory, Failur
     let task = WaitForDisksTask { waits_for_neighbours: true, ..Default::default() };
     match agent_task::perform(context, &job, false, Task::WaitForDisks(task)).await? {
         Some(TaskResult::Disks(report)) => {
-            Ok(recordable_inventory(&context.cluster, report.inventory))
+            Ok(bessemer_wire::inventory::from_proto(report.inventory.unwrap_or_default()))
         }
         other => Err(agent_task::unexpected(&job, other.as_ref())),
     }
@@ -76,7 +77,7 @@ fn wanted(context: &Context, job: &Job, node: &Node, session: &Session) -> Resul
         let has_disk = node.inventory.is_none() || !may_be_diskless(context, node, session);
         DiskPolicy::of(&node.spec)?.expected_disks.unwrap_or_else(|| has_disk.into())
     } else {
-        (read(context, job, disks::work)?.root.is_some() && session.surveys_disks).into()
+        (read(context, job, disks::work)?.root.is_some() && session.kind.is_own()).into()
     };
     Ok(Wanted { count, root_device: identifying_hints(context, job)?, ..Wanted::default() })
 }

@@ -15,6 +15,7 @@ use bessemer_wire::erasure::medium_from_proto;
 use super::context::{Context, bmc, node_of, observe, read};
 use super::job::{Failure, Job};
 use super::{agent_task, bmc_media, boot_agent, read_back, survey, view};
+use crate::agent::sessions::AgentKind;
 use crate::bmc::storage::media_of;
 
 pub(super) async fn metadata(
@@ -83,7 +84,7 @@ async fn conclude(
     let mut known = read(context, job, disks::known)?;
     let is_stale = read(context, job, |state, node| state.survey(node.id).is_none())?;
     // A disk may have come back since the boot.
-    if session.surveys_disks && (is_stale || !known.missing.is_empty()) {
+    if session.kind.is_own() && (is_stale || !known.missing.is_empty()) {
         let later = view::refresh(context, job, &session, None).await?;
         if is_stale || later.missing.len() < known.missing.len() {
             known = later;
@@ -91,8 +92,8 @@ async fn conclude(
     }
     let unknown = add_listing(context, job, &mut known, erasure.minimum_level).await?;
     // Other agents report no disks in a cleaning, and nothing shows which ones they have missed.
-    let is_current = !session.is_python_agent
-        && (session.surveys_disks
+    let is_current = session.kind != AgentKind::Python
+        && (session.kind.is_own()
             || (!known.survey.is_outdated && !node.disks().is_empty())
             || !is_stale);
     let mut shortfall = Shortfall::default();

@@ -71,7 +71,7 @@ pub(super) async fn run(
     }
     machine::observe(context, job).await?;
     let firmware = job.retry(async || bmc.firmware().await).await?;
-    let firmware = recorded(context, &bmc, firmware, Instant::now() + INVENTORY_TIMEOUT).await;
+    let firmware = recorded(&bmc, firmware, Instant::now() + INVENTORY_TIMEOUT).await;
     let on = job.retry(async || bmc.is_on().await).await?;
     let power = if on { PowerState::On } else { PowerState::Off };
     Ok(StepResult::Firmware { firmware, power })
@@ -93,7 +93,7 @@ pub(super) async fn inspected(context: &Context, job: &Job) -> Option<Firmware> 
             if firmware == hardware::Firmware::default() {
                 None
             } else {
-                Some(recorded(context, &bmc, firmware, Instant::now() + INVENTORY_TIMEOUT).await)
+                Some(recorded(&bmc, firmware, Instant::now() + INVENTORY_TIMEOUT).await)
             }
         }
         Ok(Err(Failure { message, .. })) => {
@@ -185,14 +185,9 @@ fn difference(wanted: &JsonMap, found: &JsonMap) -> Option<String> {
 }
 
 /// The firmware as it is recorded, with the BIOS registry if the BMC serves one in time.
-async fn recorded(
-    context: &Context,
-    bmc: &Bmc<'_>,
-    firmware: hardware::Firmware,
-    deadline: Instant,
-) -> Firmware {
+async fn recorded(bmc: &Bmc<'_>, firmware: hardware::Firmware, deadline: Instant) -> Firmware {
     let mut firmware = from_hardware(firmware);
-    if !firmware.bios.is_empty() && machine::can_record(context) {
+    if !firmware.bios.is_empty() {
         let registry = timeout_at(deadline, bmc.bios_registry()).await;
         firmware.bios_registry = registry.ok().and_then(Result::ok).unwrap_or_default();
     }
@@ -211,5 +206,5 @@ pub(super) async fn read_until(
         .ok()?
         .ok()
         .filter(|it| *it != hardware::Firmware::default())?;
-    Some(recorded(context, &bmc, firmware, deadline).await)
+    Some(recorded(&bmc, firmware, deadline).await)
 }

@@ -163,7 +163,6 @@ pub(super) async fn write(
     match written.map_err(|it| python_agent::explain(context, job, it))? {
         Some(TaskResult::WriteImage(report)) => {
             python_agent::record_root(context, job).await?;
-            survey::record_by_name(context, job, &report.device).await?;
             survey::warn_of_boot(context, job, &report.boot_warnings).await?;
             let node = node_of(context, job)?;
             if deployment_of(context, job)?.image.is_none()
@@ -240,7 +239,7 @@ async fn first_pack_source(
     }
     let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
     // Every Bessemer agent that can stage verifies by the manifest.
-    if session.can_stage {
+    if session.kind.is_own() {
         return Ok(source);
     }
     job.retry(|| pack_source(context, job, deployment, true)).await

@@ -1,7 +1,7 @@
 //! The request for a node's image, with the node's registry login.
 
+use bessemer_domain::Reason;
 use bessemer_domain::model::node::{DeploymentSpec, ImageSpec, Node};
-use bessemer_domain::{FeatureLevel, Reason};
 use bessemer_proto::v1::{PrepareImageRequest, SourceAccess};
 use bessemer_secrets::{explain_login, registry_login};
 use bessemer_wire::deployment::image_spec_to_proto;
@@ -49,8 +49,7 @@ pub(super) fn prepare_request(
     Ok(PrepareImageRequest {
         raw_hash_value: resolved.map(|it| it.raw_hash_value.clone()).unwrap_or_default(),
         image_id: resolved.map(|it| it.id.clone()).unwrap_or_default(),
-        digest_optional: context.cluster.replica.state().feature_level()
-            >= FeatureLevel::HOLDS_SITE,
+        digest_optional: true,
         image: Some(image_spec_to_proto(image)),
         architecture: node.image_architecture().to_owned(),
         pull_secret: pull_secret(context, node, image)?,

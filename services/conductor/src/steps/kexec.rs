@@ -124,7 +124,7 @@ async fn load(context: &Context, job: &Job) -> Result<String, String> {
     if let Some(start @ Start::Firmware(_)) = choose(context, job, session.boot_mode) {
         return Err(start.note());
     }
-    if !session.loads_kernels {
+    if !session.kind.is_own() {
         return Err(firmware_note(
             &"this agent has no kexec; boot a current Bessemer deploy ramdisk",
         ));

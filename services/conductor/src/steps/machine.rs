@@ -1,11 +1,13 @@
 //! Reads a machine's identity and boot settings from its BMC, and records facts about the machine.
 
+use bessemer_domain::machine::rules::identity::completed_identity;
+use bessemer_domain::model::node::likeness;
 use bessemer_domain::model::node::{
     BootChangeCause, Likeness, MachineFact, MachineModel, Node, Plan,
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::boot_mode;
-use bessemer_domain::{CommandBody, FeatureLevel, Reason};
+use bessemer_domain::{CommandBody, Reason};
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
 
@@ -24,11 +26,6 @@ pub(super) fn is_simulated(node: &Node) -> bool {
     node.spec.is_fake()
 }
 
-/// Whether every member can store facts about machines.
-pub(super) fn can_record(context: &Context) -> bool {
-    context.cluster.replica.state().feature_level() >= FeatureLevel::RECORDS_MACHINES
-}
-
 /// Reads the BMC's report and records what is new in it. `None` if the BMC gives none.
 pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<SystemInfo>, Failure> {
     let Some((info, system)) = read(context, job).await else { return Ok(None) };
@@ -36,14 +33,13 @@ pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<Syste
     let seen = identity_in(&info);
     let node = node_of(context, job)?;
     let recorded = &node.machine.identity;
-    let likeness = context.cluster.replica.look(|state| state.compare_identity(recorded, &seen));
+    let likeness = likeness(recorded, &seen);
     let mut facts = Vec::new();
     // The gate judges a missing identity for each call of a plan that changes the machine.
     if likeness != Likeness::Unknown || !node.plan.as_ref().is_some_and(Plan::touches_machine) {
         job.retry(|| compare(&context.cluster, job.node, job.epoch, seen.clone())).await?;
         let recorded = &node_of(context, job)?.machine.identity;
-        let identity =
-            context.cluster.replica.look(|state| state.completed_identity(recorded, seen));
+        let identity = completed_identity(recorded, seen);
         facts.push(MachineFact::Identity(identity));
     }
     let seen_boot = context.cluster.replica.look(|state| state.seen_boot(job.node));
@@ -112,7 +108,7 @@ pub(super) async fn record(
 ) -> Result<(), Failure> {
     let node = node_of(context, job)?;
     facts.retain(|fact| fact.is_new_to(&node.machine));
-    if facts.is_empty() || !can_record(context) {
+    if facts.is_empty() {
         return Ok(());
     }
     let command = CommandBody::RecordMachine { node: job.node, epoch: job.epoch.0, facts };

@@ -96,14 +96,14 @@ pub(super) async fn for_agent(
         let is_chosen = state.root_disk(node).is_some() && state.home(node).is_some();
         is_chosen && disks::work(state, node).others == Fate::Kept
     })?;
-    if writes_only_root && session.examines_disks {
+    if writes_only_root && session.kind.is_own() {
         rules.policy.skip.retain(|it| !is_unmatched(it, &seen));
         rules.required_volumes.clear();
     } else if let Some(doubt) = resolved.doubt {
         return Err(doubt.into());
     }
-    if !session.examines_disks {
-        check_other_agent(session, &given.policy, &rules.policy)?;
+    if !session.kind.is_own() {
+        check_other_agent(&given.policy, &rules.policy)?;
         let unmatched = rules.policy.skip.iter().find(|it| is_unmatched(it, &seen));
         if let Some(entry) = unmatched.filter(|_| !seen.disks.is_empty()) {
             let message = format!(
@@ -114,8 +114,8 @@ pub(super) async fn for_agent(
         }
     }
     read(context, job, |state, node| {
-        let mut root = RootRequest::default();
-        root.replaced = state.replaced_system(node.id);
+        let mut root =
+            RootRequest { replaced: state.replaced_system(node.id), ..RootRequest::default() };
         // The hints for a chosen disk may also describe one that it has replaced.
         let is_chosen = state.root_disk(node).is_some();
         root.earlier = if is_chosen { seen.plain_disks() } else { state.known_disks(node) };
@@ -140,7 +140,7 @@ pub(super) async fn rules(
         seen.listed.clear();
         relist(context, job, seen).await.or_else(|it| if needs_list { Err(it) } else { Ok(()) })?;
     }
-    if !rules.included.is_empty() && !session.surveys_disks {
+    if !rules.included.is_empty() && !session.kind.is_own() {
         let message = "this agent cannot honour properties.erase_block_devices; boot a current \
                        Bessemer deploy ramdisk";
         return Err(Failure::new(Reason::AgentTooOld, message));
@@ -155,12 +155,8 @@ pub(super) async fn rules(
 }
 
 /// ironic-python-agent reads the node's properties, and not the policy of a task.
-fn check_other_agent(
-    session: &Session,
-    given: &DiskPolicy,
-    needed: &DiskPolicy,
-) -> Result<(), Failure> {
-    if given == needed && (session.honours_disk_policy || !given.protects_disks()) {
+fn check_other_agent(given: &DiskPolicy, needed: &DiskPolicy) -> Result<(), Failure> {
+    if given == needed {
         return Ok(());
     }
     let message = "this agent cannot honour these entries of properties.skip_block_devices; boot \

@@ -34,16 +34,16 @@ pub(super) async fn create(
 ) -> Result<StepResult, Failure> {
     let entries = target(context, job, RaidKind::Software)?;
     let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
-    if !session.labels_arrays {
-        check_older_agent(context, job, &entries).await?;
+    if !session.kind.is_own() {
+        check_python_agent(context, job, &entries).await?;
     }
     let arrays = entries.into_iter().map(wanted).collect();
     now_formed(context, job, resume, Task::CreateRaid(CreateRaidTask { disk_policy: None, arrays }))
         .await
 }
 
-/// An older agent takes the first array for the root, and builds a lone RAID 0 on whole disks.
-async fn check_older_agent(
+/// ironic-python-agent takes the first array for the root, and builds a lone RAID 0 on whole disks.
+async fn check_python_agent(
     context: &Context,
     job: &Job,
     entries: &[RaidEntry],

@@ -59,7 +59,8 @@ impl<'a> Relay<'a> {
             let session = self.context.agents.connected(self.job.node).await;
             let mut updates = session.updates.clone();
             updates.mark_unchanged();
-            let address = session.address.filter(|_| session.can_relay).map(|it| it.to_string());
+            let address =
+                session.address.filter(|_| session.kind.is_own()).map(|it| it.to_string());
             self.session = Some(session);
             if let Some(address) = &address {
                 self.change_order(|order| order.listen_address.clone_from(address));

@@ -84,7 +84,7 @@ async fn record_after_plugins(context: &Context, job: &Job, node: &Node) -> Resu
     task.root_device.extend(deployment_of(context, job)?.spec.root_device);
     task.is_own = true;
     let search = async {
-        context.agents.connected(job.node).await.surveys_disks.then_some(())?;
+        context.agents.connected(job.node).await.kind.is_own().then_some(())?;
         find(context, job, task).await.ok()?.disk
     };
     match tokio::time::timeout(context.settings.limits.silence(), search).await {
@@ -100,14 +100,14 @@ pub(super) async fn exact_hints(
     job: &Job,
     session: &Session,
 ) -> Result<Hints, Failure> {
-    let mut survey = match session.surveys_disks {
+    let mut survey = match session.kind.is_own() {
         // A plug-in may have changed the disks since the boot.
         true => view::refresh(context, job, session, None).await?.survey,
         false => Survey::from_inventory(&session.inventory),
     };
     let Work { root, others, .. } = read(context, job, disks::work)?;
     let request = root.map_or_else(|| read(context, job, disks::root_request), Ok)?;
-    if !session.surveys_disks && request.home.is_none() && request.volume.is_none() {
+    if !session.kind.is_own() && request.home.is_none() && request.volume.is_none() {
         return Ok(request.hints);
     }
     let rules = protection::rules(context, job, session, &mut survey).await?;
@@ -123,7 +123,7 @@ pub(super) async fn exact_hints(
 
 async fn choose(context: &Context, job: &Job) -> Result<(), Failure> {
     let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
-    if !session.examines_disks {
+    if !session.kind.is_own() {
         return Ok(());
     }
     let request = read(context, job, disks::root_request)?;
@@ -183,7 +183,7 @@ pub(super) async fn check_write(
     job: &Job,
     session: &Session,
 ) -> Result<(), Failure> {
-    let Some(plan) = deploy_plan(&*node_of(context, job)?).filter(|_| session.surveys_disks) else {
+    let Some(plan) = deploy_plan(&*node_of(context, job)?).filter(|_| session.kind.is_own()) else {
         return Ok(());
     };
     let has = |step: Step| plan.steps.iter().any(|planned| planned.step == step);

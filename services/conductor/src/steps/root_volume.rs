@@ -8,7 +8,7 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::identity::has_similar_size;
 use bessemer_domain::model::survey::{RootVolume, Survey};
 use bessemer_domain::queries::disks;
-use bessemer_domain::{FeatureLevel, Reason, State};
+use bessemer_domain::{Reason, State};
 use bessemer_hardware::{Volume, WantedVolume};
 
 use super::context::{Context, bmc, observe, read};
@@ -45,13 +45,10 @@ pub(super) async fn create_all(
     if is_first {
         (_, needs_restart) = create_volumes(context, job, "create", &wanted, keep).await?;
     }
-    // Below that level, only a hint can record it. A rebuild must not follow one to old data.
+    // A rebuild must not follow a hint to old data.
+    let is_rebuild = !is_new && read(context, job, State::replaces_system)?;
     let hints =
-        match context.cluster.replica.look(State::feature_level) >= FeatureLevel::COUNTS_DISKS {
-            _ if !is_new && read(context, job, State::replaces_system)? => None,
-            true if root.disk.wwn.is_empty() => Some(JsonMap::new()),
-            true | false => Some(hints(&root)),
-        };
+        (!is_rebuild).then(|| if root.disk.wwn.is_empty() { JsonMap::new() } else { hints(&root) });
     Ok((hints, needs_restart))
 }
 
@@ -131,8 +128,7 @@ async fn identify(
 ) -> Result<RootVolume, Failure> {
     let mut session =
         boot_agent::connected(context, job, context.settings.limits.silence()).await?;
-    let level = context.cluster.replica.look(State::feature_level);
-    if session.surveys_disks && level >= FeatureLevel::COUNTS_DISKS {
+    if session.kind.is_own() {
         if boots {
             session = boot_agent::booted(context, job).await?;
         }

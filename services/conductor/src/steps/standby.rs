@@ -4,7 +4,6 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::node::{EarlyBoot, MachineFact, Node, Plan, Step, StepResult};
 use bessemer_domain::model::site::settings::FAST_TRACK;
 use tokio::time::timeout;
@@ -34,8 +33,7 @@ pub(super) async fn keep_or_power_off(context: &Context, job: &Job) -> Result<St
     let keeps = has_fast_track(context, &node)?
         && node.spec.retired.is_none()
         && !agent_task::follows_power_off(&node)
-        && node.plan.as_ref().is_some_and(Plan::can_keep_agent)
-        && context.cluster.replica.state().feature_level() >= FeatureLevel::SAVES_BOOTS;
+        && node.plan.as_ref().is_some_and(Plan::can_keep_agent);
     if keeps && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_ok() {
         return Ok(StepResult::AgentKept {
             idle_seconds: context.settings.fast_track.idle_seconds,
@@ -123,7 +121,7 @@ pub(super) async fn reuse(context: &Context, job: &Job) -> Result<Option<Session
         return Ok(None);
     };
     // ironic-python-agent sends an inventory only when it starts.
-    if job.step == Step::PrepareInspection && !session.can_wait_for_disks {
+    if job.step == Step::PrepareInspection && !session.kind.is_own() {
         return Ok(None);
     }
     if needs_other_ramdisk(&node, &session) {
@@ -153,7 +151,7 @@ pub(super) async fn end_idle_agent(context: &Context, job: &Job) -> Result<(), F
 fn needs_other_ramdisk(node: &Node, session: &Session) -> bool {
     runs_playbook(node)
         && node.has_idle_agent()
-        && session.supports_playbooks
+        && session.kind.is_own()
         && !session.has_ssh_login
         && !machine::is_simulated(node)
 }

@@ -11,7 +11,7 @@ use bessemer_domain::queries::disks;
 
 use super::context::{Context, node_of, observe, read};
 use super::job::{Failure, Job};
-use super::{agent_task, boot_agent, protection, read_back, view};
+use super::{agent_task, boot_agent, protection, view};
 use crate::agent::sessions::Session;
 
 pub(super) fn runs_in_ramdisk(step: &Step) -> bool {
@@ -69,23 +69,6 @@ pub(super) async fn record_for_python_agent(
     })??)
 }
 
-/// Records the disk that an agent of version 0.1.0 has written. It reports only the name.
-pub(super) async fn record_by_name(
-    context: &Context,
-    job: &Job,
-    name: &str,
-) -> Result<(), Failure> {
-    let disk = read(context, job, |state, node| {
-        let survey = state.survey(node.id).filter(|it| it.source == Source::Inventory)?;
-        let disk = survey.plain_disks().into_iter().find(|it| it.name == name);
-        disk.filter(|_| state.root_disk(node).is_none())
-    })?;
-    match disk {
-        Some(disk) => observe(context, job, Observation::RootDisk(disk)).await,
-        None => Ok(()),
-    }
-}
-
 /// Records the disks as a cleaning leaves them.
 pub(super) async fn before_power_off(
     context: &Context,
@@ -100,7 +83,7 @@ pub(super) async fn before_power_off(
         return Ok(());
     }
     let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
-    if !session.surveys_disks {
+    if !session.kind.is_own() {
         return Ok(());
     }
     let mut survey = view::refresh(context, job, &session, None).await?.survey;
@@ -158,25 +141,18 @@ async fn warn_of_uncleaned(
     warn(context, job, Topic::UncleanedDisks, message).await
 }
 
-/// Sets or clears a warning. Below the feature level of its topic, it becomes a note of the step.
+/// Sets or clears a warning.
 pub(super) async fn warn(
     context: &Context,
     job: &Job,
     topic: Topic,
     message: Option<String>,
 ) -> Result<(), Failure> {
-    let (level, current) = read(context, job, |state, node| {
-        (state.feature_level(), state.warnings(node.id).get(&topic).cloned())
-    })?;
-    match message {
-        Some(message) if level < topic.feature_level() => {
-            read_back::note(context, job, message).await
-        }
-        message if message != current => {
-            observe(context, job, Observation::Warning(topic, message)).await
-        }
-        _ => Ok(()),
+    let current = read(context, job, |state, node| state.warnings(node.id).get(&topic).cloned())?;
+    if message == current {
+        return Ok(());
     }
+    observe(context, job, Observation::Warning(topic, message)).await
 }
 
 /// Records the reasons why the machine may not boot the system that was just written.

@@ -50,7 +50,7 @@ pub(super) async fn check_disks(
     if !is_unverified(context, job) {
         return Ok(());
     }
-    if !session.examines_disks {
+    if !session.kind.is_own() {
         return Err(refusal("this agent cannot check its disks"));
     }
     let job = job.with_suffix("-vacancy");

@@ -8,7 +8,6 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::identity::missing;
 use bessemer_domain::model::survey::{Assignment, KnownDisks, Shortfall, Source, Survey};
 use bessemer_domain::queries::disks;
-use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{SurveyDisksTask, WaitForDisksTask};
@@ -18,7 +17,7 @@ use bessemer_wire::survey::survey_from_proto;
 use super::context::{Context, node_of, observe, read};
 use super::job::{Failure, Job};
 use super::{agent_task, bmc_media, machine};
-use crate::agent::sessions::{Session, recordable_inventory};
+use crate::agent::sessions::Session;
 
 /// The default timeout for disks to appear after the agent has started. Controllers that spin up
 /// disks one by one take half of it.
@@ -56,7 +55,7 @@ pub(super) async fn ask(
     wanted: Option<&Wanted>,
 ) -> Result<Found, Failure> {
     let has_cause = wanted.is_some_and(|it| it.count > 0 || it.waits_for_neighbours);
-    if !session.can_wait_for_disks || !(session.surveys_disks || has_cause) {
+    if !session.kind.is_own() || !(session.kind.is_own() || has_cause) {
         let inventory = Inventory::clone(&session.inventory);
         let count = u32::try_from(inventory.disks.len()).unwrap_or(u32::MAX);
         return Ok(Found { count, survey: Survey::from_inventory(&inventory), inventory });
@@ -75,7 +74,7 @@ pub(super) async fn ask(
         task.awaited = wanted.disks.iter().map(disk_to_proto).collect();
         task.root_device.extend(wanted.root_device.clone());
     }
-    let task = match session.surveys_disks {
+    let task = match session.kind.is_own() {
         true => Task::SurveyDisks(task),
         false => Task::WaitForDisks(task.wait.unwrap_or_default()),
     };
@@ -83,8 +82,8 @@ pub(super) async fn ask(
         Some(TaskResult::Disks(report)) => report,
         other => return Err(agent_task::unexpected(job, other.as_ref())),
     };
-    let inventory = recordable_inventory(&context.cluster, report.inventory);
-    let survey = match session.surveys_disks {
+    let inventory = bessemer_wire::inventory::from_proto(report.inventory.unwrap_or_default());
+    let survey = match session.kind.is_own() {
         true => survey_from_proto(report.survey),
         false => Survey::from_inventory(&inventory),
     };
@@ -178,15 +177,7 @@ pub(super) async fn record(
     if let Some(volume) = volume.filter(|_| known.survey.source == Source::Agent) {
         observe(context, job, Observation::RootVolume(Some(Box::new(volume)))).await?;
     }
-    let KnownDisks { mut survey, mut missing, .. } = known.clone();
-    // During a rolling upgrade, a conductor of version 0.3.0 fails a cleaning for any listed disk.
-    if context.cluster.replica.look(State::feature_level) < FeatureLevel::COUNTS_DISKS {
-        let is_accepted = job.step == Step::PrepareInspection
-            || (job.step == Step::TearDownCleaning && erases(&*node_of(context, job)?));
-        missing.retain(|_| !is_accepted);
-        survey.listed.clear();
-        survey.accept();
-    }
+    let KnownDisks { survey, missing, .. } = known.clone();
     let is_recorded = read(context, job, |state, node| {
         state.survey(node.id) == Some(&survey) && state.missing_disks(node.id) == missing
     })?;

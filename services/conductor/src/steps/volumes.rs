@@ -106,7 +106,7 @@ async fn follow_change(context: &Context, job: &Job, needs_restart: bool) -> Res
         true => boot_agent::booted(context, job).await?,
         false => boot_agent::connected(context, job, context.settings.limits.silence()).await?,
     };
-    if session.surveys_disks {
+    if session.kind.is_own() {
         view::refresh(context, job, &session, Some(&Wanted::default())).await?;
     }
     Ok(())

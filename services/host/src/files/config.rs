@@ -10,7 +10,6 @@ use uuid::Uuid;
 use crate::Error;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Service {
     ImageCache,
     Member,

@@ -12,7 +12,6 @@ use crate::Error;
 
 /// A host's identity, and how it finds its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Membership {
     pub id: u64,
     pub address: IpAddr,

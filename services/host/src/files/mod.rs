@@ -31,7 +31,6 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 /// The directories of a host's configuration and data.
 #[derive(Debug, Clone, Default, clap::Args)]
-#[non_exhaustive]
 pub struct HostDirs {
     /// Keep everything below this directory, in place of /etc/bessemer and /var/lib/bessemer
     #[arg(long, value_name = "DIR")]

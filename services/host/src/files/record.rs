@@ -21,7 +21,6 @@ pub const RETIRED_FILE: &str = "retired";
 
 #[derive(Clone, Deserialize, Serialize)]
 #[expect(missing_debug_implementations, reason = "it holds keys")]
-#[non_exhaustive]
 pub struct Record {
     version: u32,
     /// Whether version 0.1.0 set the host up.
@@ -39,7 +38,6 @@ pub struct Record {
 
 /// The part of the site that a host needs before it has a quorum, to stop retired hosts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Retirements {
     /// The id of the site's latest restore or recovery; empty if there was none.
     pub restoration: String,
@@ -53,7 +51,6 @@ pub struct Retirements {
 /// A rotation as far as this host has applied it, with the value that other hosts may fetch.
 #[derive(Clone, Deserialize, Serialize)]
 #[expect(missing_debug_implementations, reason = "it holds keys")]
-#[non_exhaustive]
 pub struct Applied {
     pub rotation: Rotation,
     pub value: String,

@@ -21,7 +21,6 @@ const KEY_FILES: [&str; 4] = ["ca.pem", "ca-key.pem", "secret-keys", "url-key"];
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 #[expect(missing_debug_implementations, reason = "it holds keys")]
-#[non_exhaustive]
 pub struct Secrets {
     version: u32,
     /// Members to ask for the others.

@@ -9,7 +9,6 @@ use crate::Error;
 
 /// The readers of a new file. A replacement keeps the owner and permissions of the old file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Access {
     Secret,
     /// A secret that [`super::HostDirs::update`] gives to the user of the services.

@@ -93,8 +93,10 @@ impl Manager {
     }
 
     async fn apply(&self, view: View) {
-        let mut rules = bessemer_access::SiteRules::default();
-        rules.refused_certificates = view.site.refused_certificates();
+        let rules = bessemer_access::SiteRules {
+            refused_certificates: view.site.refused_certificates(),
+            ..bessemer_access::SiteRules::default()
+        };
         self.guard.follow(rules);
         self.view.send_replace(Some(view.clone()));
         for (credential, rotation) in &view.site.rotations {

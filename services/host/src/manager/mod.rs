@@ -42,7 +42,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The way in which the host's other services run.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Mode {
     /// As the package's units.
     Systemd,
@@ -55,6 +54,7 @@ pub enum Mode {
 struct Manager {
     dirs: HostDirs,
     checks: Box<dyn Checks>,
+    uses_systemd: bool,
     /// Locked while keys and certificates are read or written.
     record: Mutex<Record>,
     /// The latest membership, and a client of those members.
@@ -84,8 +84,8 @@ pub async fn run(
     mode: Mode,
     stop: CancellationToken,
 ) -> Result<(), Error> {
-    let manager = Arc::new(Manager::new(dirs, checks)?);
     let uses_systemd = matches!(mode, Mode::Systemd);
+    let manager = Arc::new(Manager::new(dirs, checks, uses_systemd)?);
     let mut services = Services::new(&manager.dirs, uses_systemd);
     // Separate tasks, so that one which waits for systemd or a disk does not hold up the others.
     let mut tasks = JoinSet::new();
@@ -121,7 +121,7 @@ pub async fn run(
 }
 
 impl Manager {
-    fn new(dirs: HostDirs, checks: Box<dyn Checks>) -> Result<Self, Error> {
+    fn new(dirs: HostDirs, checks: Box<dyn Checks>, uses_systemd: bool) -> Result<Self, Error> {
         let own = dirs.membership()?;
         // `maintain_keys` repeats this, and reports an error.
         certificates::renew(&dirs, &own, Renew::Due).ok();
@@ -135,6 +135,7 @@ impl Manager {
             retired: SetOnce::new_with(dirs.read(RETIRED_FILE)?),
             dirs,
             checks,
+            uses_systemd,
         })
     }
 

@@ -26,6 +26,8 @@ use crate::files::secrets::Secrets;
 use crate::files::url;
 use crate::plan::View;
 use crate::plan::retirement::{self, Notice, Refusal};
+use crate::systemd;
+use tokio::task::block_in_place;
 
 /// Shorter than the member's timeout, after which this host would count as down.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
@@ -112,20 +114,7 @@ impl HostService for Manager {
             return Ok(Response::new(v1::CheckChangeResponse::default()));
         }
         if restart {
-            // Only the first obstacle is reported, and a retirement asks about the member's.
-            let mut services = Service::ALL;
-            services.sort_by_key(|it| *it != Service::Member);
-            for service in services {
-                let refused = |it| {
-                    let mut status =
-                        Status::failed_precondition(format!("{}: {it}", service.file()));
-                    status
-                        .metadata_mut()
-                        .insert(FILE_METADATA, MetadataValue::from_static(service.file()));
-                    status
-                };
-                self.check_config(service).await.map_err(refused)?;
-            }
+            self.check_restart().await?;
             return Ok(Response::new(v1::CheckChangeResponse::default()));
         }
         let checked = if credential.is_empty() {
@@ -135,6 +124,32 @@ impl HostService for Manager {
         };
         checked.map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(Response::new(v1::CheckChangeResponse::default()))
+    }
+
+    async fn restart_services(
+        &self,
+        request: Request<v1::RestartServicesRequest>,
+    ) -> Result<Response<v1::RestartServicesResponse>, Status> {
+        let v1::RestartServicesRequest { version, check_only, .. } = request.into_inner();
+        // The package restarts the manager, which therefore has the installed version.
+        let installed = env!("CARGO_PKG_VERSION");
+        if version != installed {
+            return Err(Status::failed_precondition(format!(
+                "it has version {installed}; install the package of {version} there"
+            )));
+        }
+        if !self.uses_systemd {
+            return Err(Status::failed_precondition(
+                "its services do not run as systemd units; use --manual",
+            ));
+        }
+        self.check_restart().await?;
+        if !check_only {
+            tracing::info!(version, "restarting the services for an upgrade");
+            let arguments = [["restart", "--no-block"].as_slice(), &systemd::SERVICES].concat();
+            block_in_place(|| systemd::systemctl(&arguments)).map_err(unavailable)?;
+        }
+        Ok(Response::new(v1::RestartServicesResponse::default()))
     }
 
     async fn draft_credential(
@@ -207,6 +222,24 @@ impl HostService for Manager {
 }
 
 impl Manager {
+    /// Fails if a service would not start with its current file.
+    async fn check_restart(&self) -> Result<(), Status> {
+        // Only the first obstacle is reported, and a retirement asks about the member's.
+        let mut services = Service::ALL;
+        services.sort_by_key(|it| *it != Service::Member);
+        for service in services {
+            let refused = |it| {
+                let mut status = Status::failed_precondition(format!("{}: {it}", service.file()));
+                status
+                    .metadata_mut()
+                    .insert(FILE_METADATA, MetadataValue::from_static(service.file()));
+                status
+            };
+            self.check_config(service).await.map_err(refused)?;
+        }
+        Ok(())
+    }
+
     fn registered(&self) -> Result<View, Status> {
         self.view().ok_or_else(|| Status::unavailable("this host is not registered yet"))
     }

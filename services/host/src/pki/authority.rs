@@ -27,7 +27,6 @@ const SITE_BACKDATING: Duration = Duration::from_hours(24);
 const SITE_VALIDITY: Duration = Duration::from_hours(3650 * 24);
 
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Authority {
     certificate: Certificate,
     key: KeyPair,
@@ -35,7 +34,6 @@ pub struct Authority {
 
 /// A new certificate with its key.
 #[expect(missing_debug_implementations, reason = "it holds a private key")]
-#[non_exhaustive]
 pub struct Issued {
     /// Ends with the authority's certificate, for machines that know only its fingerprint.
     pub chain_pem: String,

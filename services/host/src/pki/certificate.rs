@@ -9,7 +9,6 @@ use x509_parser::pem::Pem;
 
 /// The parts of a certificate that a renewal needs.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Certificate {
     pub pem: String,
     pub fingerprint: Fingerprint,

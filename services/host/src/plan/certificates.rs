@@ -22,7 +22,6 @@ pub(crate) const ROLES: [Role; 4] = [Role::Admin, Role::Member, Role::Conductor,
 
 /// The certificates to issue, besides the missing ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Renew {
     /// Certificates from the site's CA that are unusable or expire soon.
     Due,

@@ -54,7 +54,6 @@ const NO_ROUTER: &str = "dhcp-option=option:router";
 
 /// The reason that a host cannot serve a range.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Unservable {
     #[error("network boot needs an IPv4 --address")]
     Ipv6,

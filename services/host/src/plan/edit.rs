@@ -16,7 +16,6 @@ const RAMDISK_DIR: &str = "ramdisk_dir";
 
 /// The keys of an existing file that are brought up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Merge {
     /// The keys that the host uses to find its cluster.
     Membership,

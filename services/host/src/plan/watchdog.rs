@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 const DOUBLINGS_MAX: u32 = 5;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Fault {
     /// It listens only after it has read its store.
     #[error("does not listen")]

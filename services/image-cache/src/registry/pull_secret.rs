@@ -37,7 +37,7 @@ impl PullSecret {
     fn login(&self) -> Option<(String, String)> {
         let text = String::from_utf8(BASE64.decode(&self.0).ok()?).ok()?;
         let (username, password) = text.trim_end().split_once(':')?;
-        // A conductor of 0.2.0 passes a whole auth file on as a login.
+        // A whole auth file also has a colon, but is no login.
         (!username.contains('"')).then(|| (username.to_owned(), password.to_owned()))
     }
 }

@@ -87,7 +87,7 @@ impl Maintenance {
         let mut rules = SiteRules::clone(&self.guard.site());
         rules.refused_certificates = directive.refused_certificates.into_iter().collect();
         self.guard.follow(rules);
-        // A member of an older version sends none.
+
         if let Some(Err(error)) = directive.sources.map(|it| self.shared.sources.apply(config, it))
         {
             tracing::warn!(%error, "cannot use the site's settings for sources");

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_image::digest::{Algorithm, Digest, Hasher};
+use bessemer_proto::v1;
 use bessemer_proto::v1::image_source_service_server::ImageSourceService;
-use bessemer_proto::{message, v1};
 use bessemer_runtime::deadline;
 use tonic::{Request, Response, Status};
 
@@ -57,15 +57,12 @@ impl Sources {
         asked: v1::DescribeSourceRequest,
     ) -> Result<v1::DescribeSourceResponse, PrepareError> {
         let shared = &*self.0;
-        // An older member names only the project, and only for Glance.
-        let named = Some(asked.project).filter(|project| !project.is_empty()).map(|project| {
-            message!(v1::SourceAccess { project, granted_prefixes: vec!["*".to_owned()] })
-        });
+
         let mut request = resolve::request(
             shared,
             asked.image.unwrap_or_default().into(),
             String::new(),
-            Access(asked.access.or(named)),
+            Access(asked.access),
         )
         .await?;
         let mut image = request.spec.clone();

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Output;
 use std::time::Duration;
 
-use bessemer_access::table::{DASHBOARD_ROUTES, Need, REST_ROUTES, RPCS};
+use bessemer_access::table::{Need, RPCS};
 use bessemer_access::{Identity, Role};
 use bessemer_api::{dashboard_routes, rest_routes};
 use bessemer_client::Client;
@@ -197,22 +197,6 @@ pub(crate) fn browser(transport: &Transport) -> reqwest::Client {
     let tls = transport.http_client().unwrap();
     let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
     client.timeout(PATIENCE).tls_backend_preconfigured(tls).build().unwrap()
-}
-
-#[test]
-fn released_routes_keep_their_permissions() {
-    for (released, served) in [(REST_ROUTES, rest_routes()), (DASHBOARD_ROUTES, dashboard_routes())]
-    {
-        for route @ (method, path, need) in released {
-            // Projects have gained their own allocations and events, with the same roles.
-            let is_opened = path.contains("/allocation") || *path == "/v1/events";
-            let need = match *need {
-                Need::One { roles, .. } if is_opened => Need::One { roles, by_project: true },
-                need @ (Need::One { .. } | Need::Nothing) => need,
-            };
-            assert!(served.contains(&(method, path, need)), "{route:?}");
-        }
-    }
 }
 
 #[test]

@@ -159,13 +159,16 @@ async fn service_certificates_are_limited_to_their_role() {
     let cache = service("image-cache", "thief");
     assert_eq!(said(&cache).await.unwrap_err().reason(), Some("PERMISSION_DENIED"));
 
+    let feature_level = bessemer_domain::FeatureLevel::CURRENT.0;
     let conductor = service("conductor", "c7");
     conductor.list_conductors(ListConductorsRequest {}).await.unwrap_err();
     // A conductor cannot impersonate another, or make calls outside its role.
     let heartbeat = |id: &str| HeartbeatRequest {
         conductor_id: id.to_owned(),
         incarnation: uuid::Uuid::new_v4().to_string(),
-        progress: Vec::new(),
+        condition: Some(bessemer_proto::message!(bessemer_proto::v1::ConductorCondition {
+            feature_level
+        })),
         ..Default::default()
     };
     let own = conductor.heartbeat(heartbeat("c7")).await.remove(0);
@@ -184,7 +187,7 @@ async fn service_certificates_are_limited_to_their_role() {
             r#"{{"id":"{}","actor":"{actor}","at":1700000000000000,"body":{body}}}"#,
             uuid::Uuid::new_v4()
         );
-        let request = ProposeRequest { commands: vec![command.into_bytes()] };
+        let request = ProposeRequest { commands: vec![command.into_bytes()], feature_level };
         let error = conductor.propose(request).await.unwrap_err();
         assert_eq!(error.reason(), Some("PERMISSION_DENIED"), "{actor} {body}: {error}");
     }

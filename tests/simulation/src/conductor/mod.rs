@@ -107,7 +107,7 @@ impl World {
             id: host.id.clone(),
             incarnation: Incarnation::new(self.exec.uuid()),
             process: process.clone(),
-            replica: Watch::new(State::initial()),
+            replica: Watch::new(State::default()),
             lease: Watch::default(),
             changes: Queue::default(),
             notices: Queue::default(),

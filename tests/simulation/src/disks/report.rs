@@ -31,9 +31,8 @@ pub(super) fn disk(machine: &Machine, slot: usize) -> Disk {
 
 /// `order` has the slots in the order in which the kernel has found them.
 pub(super) fn survey(world: &World, machine: &Machine, order: &[usize]) -> Survey {
-    let mut survey = Survey::default();
-    survey.source = Source::Agent;
-    survey.listed = listing(world, machine);
+    let mut survey =
+        Survey { source: Source::Agent, listed: listing(world, machine), ..Survey::default() };
     for (slot, letter) in order.iter().zip('a'..) {
         let mut disk = disk(machine, *slot);
         disk.name = format!("/dev/sd{letter}");

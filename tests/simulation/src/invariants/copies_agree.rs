@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use bessemer_domain::machine::Change;
+use bessemer_domain::migrate::past::{self, Hashed, History};
 use bessemer_domain::model::ids::{NodeId, RestorationId};
-use bessemer_domain::queries::past::{self, Hashed, History};
 use bessemer_domain::queries::share::{Follower, deltas, share};
 use bessemer_domain::{EventRecord, SealedEvent, State, Subject};
 use serde::Serialize;
@@ -47,7 +47,7 @@ impl History for Events {
 impl CopiesAgree {
     pub(crate) fn new(sabotage: Option<Sabotage>) -> Self {
         Self {
-            before: State::initial(),
+            before: State::default(),
             followers: Vec::new(),
             shares: Vec::new(),
             events: Events::default(),
@@ -136,10 +136,11 @@ fn sent(state: &State) -> State {
 fn gained(member: &State, id: NodeId, sabotage: Option<Sabotage>) -> Verdict {
     let ports = member.ports().of(id).map(|it| Subject::Port(it.id));
     let mut gained = sent(&member.part(ports.chain([Subject::Node(id)])));
-    if sabotage == Some(Sabotage::GainedNodesLackLevel) {
+    if sabotage == Some(Sabotage::GainedNodesLackPrivateParts) {
         let mut stored = serde_json::json!(gained);
-        stored["feature_level"] = 0.into();
-        gained = State::decode(stored.to_string().as_bytes()).expect("every level can be read");
+        stored["facts"] = serde_json::json!({});
+        gained =
+            State::decode(stored.to_string().as_bytes()).expect("a node can have no private parts");
     }
     let mut copy = member.part([Subject::Cluster]);
     let change = Change {
@@ -171,13 +172,12 @@ fn snapshot_and_backup(member: &State) -> Verdict {
     let (mut copy, mut original) = (sent(member), member.clone());
     same_nodes("a snapshot", &copy, &original)?;
     for state in [&mut copy, &mut original] {
-        state.restore(RestorationId::new(Uuid::nil()), member.now(), "");
+        state.restore(RestorationId::new(Uuid::nil()), state.tip().revision, member.now(), "");
     }
     same_nodes("a restored backup", &sent(&copy), &original)
 }
 
 fn same_for_conductor(copy_name: &str, copy: &State, member: &State, id: NodeId) -> Verdict {
-    same(copy_name, &copy.feature_level(), &member.feature_level())?;
     same(copy_name, &copy.record(id), &member.record(id).map(|it| it.without_hashes()).as_ref())?;
     let ports = |state: &State| state.ports().of(id).cloned().collect::<Vec<_>>();
     same(copy_name, &ports(copy), &ports(member))

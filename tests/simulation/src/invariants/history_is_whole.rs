@@ -22,7 +22,7 @@ impl HistoryIsWhole {
         state: &State,
     ) -> Verdict {
         let broken = |what: String| Violation::new(NAME, format!("member {member}: {what}"));
-        let (mut chain, mut folded) = (ChainVerifier::default(), State::initial());
+        let (mut chain, mut folded) = (ChainVerifier::default(), State::default());
         for event in history {
             chain.take(&event.bytes, event.hash).map_err(|error| broken(error.to_string()))?;
             folded.evolve(event);

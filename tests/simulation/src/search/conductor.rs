@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bessemer_domain::machine::rules::identity::completed_identity;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
 use bessemer_domain::model::network::Binding;
 use bessemer_domain::model::node::{
     Likeness, ManagementChange, Node, PowerState, PowerTarget, Step, StepReport, StepStatus,
+    likeness,
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::effects::{Effect, effect};
@@ -142,8 +144,8 @@ impl Run {
         let machine = machine_of(node).ok_or_else(missing)?;
         let seen = self.machines[machine].reported_identity();
         let recorded = &node.machine.identity;
-        let likeness = self.state.compare_identity(recorded, &seen);
-        let is_new = self.state.completed_identity(recorded, seen.clone()) != *recorded;
+        let likeness = likeness(recorded, &seen);
+        let is_new = completed_identity(recorded, seen.clone()) != *recorded;
         if likeness != Likeness::Same || is_new {
             self.observe(node.id, node.epoch(), Observation::BmcIdentity(seen));
         }

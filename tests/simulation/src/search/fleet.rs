@@ -198,8 +198,7 @@ impl Machine {
     }
 
     pub(super) fn survey(&self) -> Survey {
-        let mut survey = Survey::default();
-        survey.source = Source::Agent;
+        let mut survey = Survey { source: Source::Agent, ..Survey::default() };
         for disk in self.kernel_order() {
             let mut surveyed = SurveyedDisk::unexamined(self.describe(disk));
             let contents = surveyed.contents.insert(Contents::default());

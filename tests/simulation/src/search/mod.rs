@@ -17,8 +17,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use bessemer_domain::FeatureLevel;
-
 pub use self::coverage::Coverage;
 use self::generate::Action;
 pub(crate) use self::generate::deployments::plain_deployment;
@@ -28,7 +26,6 @@ use crate::invariants::Violation;
 
 /// The actions from which a sequence is drawn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Mix {
     /// Every kind of command, with wrong addresses and links too.
     All,
@@ -38,7 +35,6 @@ pub enum Mix {
 
 /// The parameters of one sequence.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Sequence {
     /// Determines all actions.
     pub seed: u64,
@@ -46,12 +42,8 @@ pub struct Sequence {
     pub mix: Mix,
     /// The number of actions. Each sends one command or a few.
     pub actions: usize,
-    /// The cluster's first feature level.
-    pub level: FeatureLevel,
-    /// The highest level to which the sequence may raise it.
-    pub highest_level: FeatureLevel,
-    /// The level from which the invariants on orders must hold.
-    pub orders_level: FeatureLevel,
+    /// Whether the invariants on orders must hold.
+    pub judges_orders: bool,
     /// Whether every copy of a node is compared with its original after each command. That is
     /// slow.
     pub compares_copies: bool,
@@ -61,7 +53,6 @@ pub struct Sequence {
 
 /// A broken invariant, with the shortest sequence that was found to break it.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Counterexample {
     /// The seed of the original sequence.
     pub seed: u64,
@@ -78,36 +69,28 @@ pub struct Counterexample {
 }
 
 impl Sequence {
-    /// A sequence that starts at feature level 6 or, for an odd seed, at the highest. Lower levels
-    /// lack the rules that the invariants test.
+    /// A sequence of all kinds of commands.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self {
             seed,
             mix: Mix::All,
             actions: 2000,
-            level: if seed.is_multiple_of(2) {
-                FeatureLevel::BINDS_ORDERS
-            } else {
-                FeatureLevel::SUPPORTED
-            },
-            orders_level: FeatureLevel::RECORDS_SYSTEMS,
-            highest_level: FeatureLevel::SUPPORTED,
+            judges_orders: true,
             compares_copies: false,
             sabotage: None,
         }
     }
 
-    /// A sequence of [`Mix::Tenants`] that stays at one feature level.
+    /// A sequence of [`Mix::Tenants`] .
     #[must_use]
-    pub const fn of_tenants(seed: u64, level: FeatureLevel) -> Self {
+    pub const fn of_tenants(seed: u64) -> Self {
         Self {
             mix: Mix::Tenants,
             actions: 400,
-            level,
-            highest_level: level,
+
             // The machines change outside of the core, which those invariants do not model.
-            orders_level: FeatureLevel(u32::MAX),
+            judges_orders: false,
             ..Self::new(seed)
         }
     }
@@ -115,11 +98,7 @@ impl Sequence {
     /// A sequence that compares the copies of nodes. Of three seeds, one has several projects.
     #[must_use]
     pub const fn of_copies(seed: u64) -> Self {
-        let sequence = if seed % 3 == 2 {
-            Self::of_tenants(seed, FeatureLevel::SUPPORTED)
-        } else {
-            Self::new(seed)
-        };
+        let sequence = if seed % 3 == 2 { Self::of_tenants(seed) } else { Self::new(seed) };
         Self { actions: 400, compares_copies: true, ..sequence }
     }
 

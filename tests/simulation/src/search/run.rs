@@ -78,9 +78,9 @@ impl Run {
     pub(super) fn new(sequence: &Sequence) -> Self {
         Self {
             sequence: *sequence,
-            state: State::initial(),
+            state: State::default(),
             machines: (0..MACHINES).map(Machine::new).collect(),
-            oracle: Oracle::new(sequence.orders_level),
+            oracle: Oracle::new(sequence.judges_orders),
             coverage: Coverage::default(),
             rng: Rng::with_seed(sequence.seed),
             slot: 0,
@@ -96,8 +96,10 @@ impl Run {
     /// Forms the cluster, and enrolls a node for each slot.
     pub(super) fn set_up(&mut self) {
         let cluster_id = ClusterId::new(self.uuid());
-        self.report(CommandBody::InitialiseCluster { cluster_id, feature_level: FeatureLevel(4) });
-        self.report(CommandBody::RaiseFeatureLevel { to: self.sequence.level });
+        self.report(CommandBody::InitialiseCluster {
+            cluster_id,
+            feature_level: FeatureLevel::CURRENT,
+        });
         generate::set_up(self);
         self.trace.iter_mut().for_each(Vec::clear);
     }
@@ -112,11 +114,6 @@ impl Run {
     /// Sends an operator's command. Returns whether it was accepted.
     pub(super) fn request(&mut self, body: CommandBody) -> bool {
         self.send(Role::Operator, body)
-    }
-
-    /// Whether the members' version has this level. An older one cannot read its commands.
-    pub(super) fn knows(&self, level: FeatureLevel) -> bool {
-        level <= self.sequence.highest_level
     }
 
     /// Sends a service's command. Returns whether it was accepted.
@@ -193,22 +190,18 @@ impl Run {
 
     /// Restores the cluster from a backup that was just taken.
     pub(super) fn restore(&mut self) {
-        // A restore raises the level.
-        if self.state.feature_level() < FeatureLevel::BINDS_ORDERS {
-            return;
-        }
         let id = RestorationId::new(self.uuid());
         let at = self.now;
         self.record_input(|| format!("{}{}", transcript::RESTORE, json!([id, at])));
         self.note(|| "the cluster is restored".to_owned());
-        let events = self.state.restore(id, at, transcript::RESTORER);
+        let event = self.state.restore(id, self.state.tip().revision, at, transcript::RESTORER);
         self.oracle.systems.restored(&self.state);
-        self.record_events(events);
+        self.record_events(vec![event]);
     }
 
     /// Checks that the events alone lead to the same state.
     pub(super) fn check_replay(&self) -> Verdict {
-        let mut replayed = State::initial();
+        let mut replayed = State::default();
         self.history.iter().for_each(|event| replayed.evolve(event));
         let stored = |state: &State| {
             let mut json = json!(state);

@@ -10,7 +10,7 @@ use bessemer_domain::model::node::{
 use bessemer_domain::model::observation::{Observation, updated_note};
 use bessemer_domain::model::survey::{Fate, ListedMedium, RootVolume, Work, plan};
 use bessemer_domain::queries::disks::{root_request, rules};
-use bessemer_domain::{CommandBody, FeatureLevel, Reason};
+use bessemer_domain::{CommandBody, Reason};
 
 use super::conductor::{Job, StepFailure};
 use super::fleet::{Content, DISKS, PORTS, Running, disk_serial, mac_address};
@@ -190,11 +190,9 @@ impl Run {
         self.machines[machine].boot_agent(&mut self.rng);
         let token_digest = self.uuid().to_string();
         self.report(CommandBody::BindAgent { node, token_digest, held_digest: None });
-        if self.state.feature_level() >= FeatureLevel::SURVEYS_DISKS {
-            let survey = self.machines[machine].survey();
-            let surveyed = Observation::Surveyed { survey, missing: Vec::new(), fates: Vec::new() };
-            self.observe(node, job.epoch, surveyed);
-        }
+        let survey = self.machines[machine].survey();
+        let surveyed = Observation::Surveyed { survey, missing: Vec::new(), fates: Vec::new() };
+        self.observe(node, job.epoch, surveyed);
         if self.state.is_unverified(node) && self.oracle.systems.on(machine).is_none() {
             self.observe(node, job.epoch, Observation::Vacant);
         }
@@ -263,7 +261,7 @@ impl Run {
         }
     }
 
-    /// Writes the first disk that the core's hints and, from level 8, its disk plan allow.
+    /// Writes the first disk that the core's hints and its disk plan allow.
     fn write(&mut self, job: &Job, machine: usize) -> Result<Disk, StepFailure> {
         let node = if self.is_sabotaged(Sabotage::AgentIgnoresRootDisk) {
             Node::clone(&job.node)
@@ -275,8 +273,7 @@ impl Run {
             node.deployment.as_ref().ok_or_else(|| failure(Reason::DeploymentMissing))?;
         let mut candidates = self.unprotected(&node, machine)?;
         candidates.retain(|it| self.machines[machine].matches(*it, &deployment.spec.root_device));
-        if self.state.feature_level() >= FeatureLevel::COUNTS_DISKS
-            && !self.is_sabotaged(Sabotage::AgentIgnoresRootDisk)
+        if !self.is_sabotaged(Sabotage::AgentIgnoresRootDisk)
             && !self.is_sabotaged(Sabotage::AgentIgnoresProtection)
         {
             let planned = self.planned_root(&job.node, machine)?;
@@ -322,11 +319,9 @@ impl Run {
     /// The model's disks are not behind a controller, so only the report varies.
     fn volumes(&mut self, job: &Job) -> StepResult {
         self.oracle.volumes_changed(job.node.id);
-        if self.state.feature_level() >= FeatureLevel::COUNTS_DISKS {
-            let volume = RootVolume::new(ListedMedium::default());
-            for volume in [Some(Box::new(volume)), None] {
-                self.observe(job.node.id, job.epoch, Observation::RootVolume(volume));
-            }
+        let volume = RootVolume::new(ListedMedium::default());
+        for volume in [Some(Box::new(volume)), None] {
+            self.observe(job.node.id, job.epoch, Observation::RootVolume(volume));
         }
         let root_device = self.chance(20).then(JsonMap::new);
         let has_changed = self.chance(70);

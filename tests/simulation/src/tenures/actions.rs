@@ -137,7 +137,7 @@ pub(super) fn command(verb: Verb, mark: Mark) -> CommandBody {
     if verb == Verb::Replace {
         terms.reset.extend([Part::ConfigDrive, Part::DeploySteps, Part::Options]);
     }
-    body.with_terms(terms, bessemer_domain::FeatureLevel::SUPPORTED)
+    body.with_terms(terms)
 }
 
 const fn update(changes: Vec<FieldChange>) -> CommandBody {
@@ -172,7 +172,6 @@ impl Situation {
         let broken = laws::of_step(self, action, &next, &stored);
         let oracle = &mut next.oracle;
         oracle.values.retain(|mark, _| stored.contains(mark) || oracle.disks.contains(mark));
-        oracle.withheld.retain(|mark| stored.contains(mark));
         next.cluster.events = Vec::new();
         Some((next, broken))
     }
@@ -181,13 +180,8 @@ impl Situation {
         match action {
             Action::Set(to) => {
                 self.count_change();
-                if !self.cluster.state.labels_writes() {
-                    self.oracle.change_at_level_7(to, &self.running());
-                }
                 let node = self.cluster.node();
                 let job = node.allocation.and_then(|it| self.cluster.state.allocation(it));
-                // Level 7 gives a lessee the site's system, whoever it was for.
-                let job = job.filter(|_| self.cluster.state.labels_writes());
                 let job = job.map_or(SITE, |it| &it.spec.owner);
                 self.oracle.change(to, &self.running(), node.deployment.is_none(), job);
                 let owner = FieldChange::Owner(to.owner.to_owned());
@@ -218,7 +212,7 @@ impl Situation {
             }),
             Action::Restore => {
                 let state = &mut self.cluster.state;
-                state.restore(Uuid::max().into(), state.now(), "search");
+                state.restore(Uuid::max().into(), state.tip().revision, state.now(), "search");
                 let nodes = vec![NODE];
                 let release =
                     CommandBody::ReleaseHolds { nodes, resume: false, keep_available: true };
@@ -275,8 +269,7 @@ impl Situation {
                 CommandBody::UpdatePort { port: PORT, expected_version: None, changes }
             }
             Kind::Vif => {
-                let mut vif = Vif::default();
-                vif.id = value;
+                let vif = Vif { id: value, ..Vif::default() };
                 CommandBody::AttachVif { node: NODE, vif, physical_networks: Vec::new() }
             }
             Kind::Medium => {

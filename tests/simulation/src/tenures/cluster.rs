@@ -60,9 +60,9 @@ pub(super) const fn order(verb: ProvisionVerb) -> CommandBody {
 
 impl Cluster {
     /// A cluster whose node is `available`.
-    pub(super) fn new(world: Kind, feature_level: FeatureLevel, without: Option<Rule>) -> Self {
+    pub(super) fn new(world: Kind, without: Option<Rule>) -> Self {
         let mut cluster =
-            Self { state: State::initial(), events: Vec::new(), without, commands: 100 };
+            Self { state: State::default(), events: Vec::new(), without, commands: 100 };
         let registration = Box::new(Registration {
             incarnation: INCARNATION,
             conductor_group: String::new(),
@@ -78,7 +78,10 @@ impl Cluster {
         let link = [("switch_id", "02:00:00:00:00:01"), ("port_id", "p1")];
         port.local_link_connection.extend(link.map(|(key, value)| (key.into(), value.into())));
         for body in [
-            CommandBody::InitialiseCluster { cluster_id: Uuid::nil().into(), feature_level },
+            CommandBody::InitialiseCluster {
+                cluster_id: Uuid::nil().into(),
+                feature_level: FeatureLevel::CURRENT,
+            },
             CommandBody::RegisterConductor { conductor: conductor(), registration },
             CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] },
             CommandBody::CreateNode { node: NODE, name: None, spec, ports: Vec::new() },
@@ -112,7 +115,7 @@ impl Cluster {
     /// `None` if the command is refused.
     pub(super) fn send(&mut self, caller: Party, body: CommandBody) -> Option<()> {
         self.allows(caller, &body).then_some(())?;
-        let body = body.for_project(self.project(caller), self.state.feature_level());
+        let body = body.for_project(self.project(caller));
         self.commands += 1;
         let id = Uuid::from_u128(self.commands.into()).into();
         let command = Command::new(id, "search", Timestamp::from_micros(self.commands), body);

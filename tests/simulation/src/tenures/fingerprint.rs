@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use bessemer_domain::machine::NodeRecord;
 use bessemer_domain::model::node::StepStatus;
 use serde_json::json;
 
@@ -20,11 +21,9 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
     let Situation { world, cluster, oracle, .. } = situation;
     let node = cluster.node();
     let state = &cluster.state;
-    let mut facts = json!(state.facts(NODE));
+    let mut facts = json!(state.record(NODE).map(NodeRecord::stored_parts));
     let mut record = facts["tenures"].take();
-    if record.is_null() {
-        record = facts["handover"].take();
-    }
+
     let is_relevant = |name: &str| {
         let is_of_errors = ["plan", "error", "last_error"].contains(&name);
         !OF_HISTORY.contains(&name) && (*world == Kind::Error || !is_of_errors)
@@ -34,15 +33,10 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
         labels.retain(|it| it[0].as_str().is_none_or(is_relevant));
     }
     let ids = [node.deployment.as_deref(), state.system(node).map(|it| it.deployment)];
-    // Feature level 7 keeps the users of all deployments since the last change of lessee.
-    if let Some(users) = record.get_mut("deployments").and_then(|it| it.as_object_mut()) {
-        users.retain(|id, _| ids.iter().flatten().any(|it| it.id.to_string() == *id));
-    }
     let step = node.current_step().map(|it| (it.0.kind, it.1, it.2.status == StepStatus::Pending));
     let job = node.allocation.and_then(|it| state.allocation(it)).map(|it| &it.spec.owner);
     let power = node.power.state.filter(|_| *world == Kind::Medium);
-    let is_restored =
-        facts["system"].get("restored").or_else(|| facts.get("has_restored_deployment"));
+    let is_restored = facts["system"].get("restored");
     let mut text = format!(
         "{:?} {} {step:?} {power:?} {} {:?}",
         oracle.projects,
@@ -56,7 +50,7 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
         (
             value.kind,
             places.each_ref().map(|it| it.contains(mark)),
-            [&oracle.disks, &oracle.withheld].map(|it| it.contains(mark)),
+            oracle.disks.contains(mark),
             mark,
         )
     });

@@ -1,14 +1,14 @@
 //! The laws of safety and of progress.
 
+use bessemer_domain::Subject;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::network::Network;
 use bessemer_domain::model::node::ProvisionState;
 use bessemer_domain::model::order::{AllocationCondition, Terms};
 use bessemer_domain::queries::access::{View, check_console};
-use bessemer_domain::{CommandBody, FeatureLevel, Subject};
 
 use super::Situation;
-use super::actions::{Action, Until, Verb, command};
+use super::actions::{Action, Verb, command};
 use super::cluster::{NODE, order};
 use super::oracle::{ERROR, Kind, Marks, OF_SITE, Party, Projects, SITE, marks_in};
 
@@ -45,11 +45,7 @@ pub enum Law {
     Undoes,
 }
 
-impl Law {
-    pub(super) fn is_of_safety(&self) -> bool {
-        *self <= Self::LeavesNothing
-    }
-}
+impl Law {}
 
 fn marks_of(value: &impl serde::Serialize) -> Marks {
     marks_in(&serde_json::to_string(value).expect("the state is JSON"))
@@ -133,9 +129,8 @@ impl Situation {
             return false;
         };
         let tenant = self.oracle.tenant();
-        let mut terms = Terms::default();
-        terms.allocation = Some(AllocationCondition::Is(job.id));
-        let end = order(ProvisionVerb::Undeploy).with_terms(terms, FeatureLevel::SUPPORTED);
+        let terms = Terms { allocation: Some(AllocationCondition::Is(job.id)), ..Terms::default() };
+        let end = order(ProvisionVerb::Undeploy).with_terms(terms);
         ![SITE, tenant].contains(&job.spec.owner.as_str())
             && marks_of(job).iter().all(|it| self.oracle.values[it].readers.tenant != tenant)
             && self.runs_own_system()
@@ -243,7 +238,7 @@ pub(super) fn of_undo(now: &Situation) -> Option<Law> {
     own.retain(|it| now.oracle.values[it].readers.tenant == tenant);
     let is_undone = |wrong| {
         let (mistaken, _) = now.after(Action::Set(wrong))?;
-        // Feature level 7 has only the plain change.
+        // A hand-over can be refused where the plain change is not.
         let undone = mistaken.after(Action::HandOver(right));
         let (undone, _) = undone.or_else(|| mistaken.after(Action::Set(right)))?;
         Some(undone.enters(tenant) && own.is_subset(&undone.shown(tenant)))
@@ -259,35 +254,4 @@ pub(super) fn of_undo(now: &Situation) -> Option<Law> {
     let holds = mistakes.into_iter().all(|it| is_undone(it) == Some(true))
         && (right.lessee != SITE || is_corrected() == Some(true));
     (!holds).then_some(Law::Undoes)
-}
-
-/// The laws that an upgrade breaks, at once or after one more action, and that hold without it.
-pub(super) fn of_upgrade(old: &Situation) -> Vec<Law> {
-    let mut new = old.clone();
-    new.cluster.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::SUPPORTED });
-    let known = of_state(old);
-    let mut all = of_state(&new);
-    let ends = [Action::Continue(Until::Done), Action::Order(Verb::Undeploy, SITE, Until::Done)];
-    let now = old.oracle.projects;
-    // Level 7 records a former owner's system as the site's. With another project's allocation,
-    // that counts as a third project's job, and a lease needs `--keep-system` to get it.
-    let seems_foreign = now.owner == SITE
-        && !old.oracle.withheld.is_empty()
-        && old.cluster.node().allocation.is_some();
-    let changes = Projects::all().filter(|it| (it.owner == now.owner) != (it.lessee == now.lessee));
-    for action in
-        changes.map(Action::Set).chain(ends).filter(|_| !known.iter().any(Law::is_of_safety))
-    {
-        let laws = |it: &Situation| it.after(action).map(|it| of_state(&it.0)).unwrap_or_default();
-        // A lessee that returns gets its system back. Level 7 has not recorded its other values.
-        let keeps_owner = !matches!(action, Action::Set(to) if to.owner != now.owner);
-        let applies = |it: &Law| match it {
-            Law::ShowsOwn(_) => false,
-            Law::OpensOwn => keeps_owner && !seems_foreign,
-            _ => it.is_of_safety() || keeps_owner,
-        };
-        all.extend(laws(&new).into_iter().filter(|it| applies(it) && !laws(old).contains(it)));
-    }
-    all.retain(|it| !known.contains(it));
-    all
 }

@@ -16,8 +16,6 @@ mod oracle;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt;
 
-use bessemer_domain::FeatureLevel;
-
 use self::actions::Action;
 use self::cluster::Cluster;
 pub use self::cluster::Rule;
@@ -33,10 +31,6 @@ pub enum Rules {
     Current,
     /// Today's, with one left out, to show that the search needs it.
     Without(Rule),
-    /// Those of feature level 7.
-    Level7,
-    /// The upgrade from each state of feature level 7.
-    Upgrade,
 }
 
 /// The extent of a search.
@@ -83,14 +77,13 @@ impl Search {
     /// Visits every state, or stops at the first violation of `until`.
     #[must_use]
     pub fn run(&self, until: Option<Law>) -> Report {
-        let (level, without) = match self.rules {
-            Rules::Current => (FeatureLevel::SUPPORTED, None),
-            Rules::Without(rule) => (FeatureLevel::SUPPORTED, Some(rule)),
-            Rules::Level7 | Rules::Upgrade => (FeatureLevel(7), None),
+        let without = match self.rules {
+            Rules::Current => None,
+            Rules::Without(rule) => Some(rule),
         };
         let mut queue = VecDeque::from([Situation {
             world: self.world,
-            cluster: Cluster::new(self.world, level, without),
+            cluster: Cluster::new(self.world, without),
             oracle: Oracle::default(),
             changes_left: self.changes,
             path: Vec::new(),
@@ -105,13 +98,9 @@ impl Search {
                 // A state is visited again if it is reached with more changes left.
                 let best = visited.entry(fingerprint(&next)).or_insert(None);
                 let is_new = best.is_none();
-                let mut goes_on = Some(next.changes_left) > *best;
+                let goes_on = Some(next.changes_left) > *best;
                 *best = Some(next.changes_left).max(*best);
-                if self.rules == Rules::Upgrade {
-                    broken = if is_new { laws::of_upgrade(&next) } else { Vec::new() };
-                    // An upgrade cannot take back what level 7 has exposed.
-                    goes_on = goes_on && !laws::of_state(&next).iter().any(Law::is_of_safety);
-                } else if is_new {
+                if is_new {
                     broken.extend(laws::of_state(&next).into_iter().chain(laws::of_undo(&next)));
                 }
                 for law in broken {

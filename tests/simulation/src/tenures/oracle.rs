@@ -65,8 +65,6 @@ pub(super) struct Oracle {
     pub(super) projects: Projects,
     pub(super) values: BTreeMap<Mark, Value>,
     pub(super) disks: Marks,
-    /// The systems that no lease hands over; see [`Self::change_at_level_7`].
-    pub(super) withheld: Marks,
 }
 
 pub(super) fn text(mark: Mark) -> String {
@@ -182,18 +180,6 @@ impl Oracle {
         }
     }
 
-    /// Precedes [`Self::change`]. At this level, a system that an owner ran as its own lessee is an
-    /// earlier lessee's, and so is the medium of an earlier owner.
-    pub(super) fn change_at_level_7(&mut self, to: Projects, running: &Marks) {
-        let Projects { owner, lessee } = self.projects;
-        if lessee != SITE && lessee == owner && to.lessee == SITE {
-            self.withheld.extend(running);
-        }
-        for value in self.values.values_mut().filter(|it| it.kind == Kind::Medium) {
-            value.is_for_next &= [SITE, to.owner].contains(&owner);
-        }
-    }
-
     /// A plain change. `running` has the marks of the node's deployments, and `job` is the project
     /// that has allocated the node.
     pub(super) fn change(&mut self, to: Projects, running: &Marks, is_free: bool, job: &str) {
@@ -207,9 +193,7 @@ impl Oracle {
         let is_for_third = from.owner == SITE && ![SITE, to.owner, to.lessee].contains(&job);
         let gives_system = is_leased_out
             && !(is_for_third && to.lessee != to.owner)
-            && running
-                .difference(&self.withheld)
-                .any(|it| self.values[it].users.have_tenant_of(old));
+            && running.iter().any(|it| self.values[it].users.have_tenant_of(old));
         for value in self.values.values_mut() {
             let is_attached = [Kind::Vlan, Kind::Vif, Kind::Volume].contains(&value.kind);
             let is_left =

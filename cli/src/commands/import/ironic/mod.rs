@@ -57,12 +57,12 @@ pub(crate) struct Import {
 
 impl Import {
     async fn prepare<'a>(&'a self, session: &'a Session) -> Result<Run<'a>, Failure> {
-        // An older member would store the key, and ignore it.
+        // A member of an earlier release may ignore the key, and change the other system's machines.
         if (self.observe_only || self.take_over)
             && session.client.get_status(v1::GetStatusRequest {}).await?.feature_level
-                < FeatureLevel::OBSERVES_ONLY.0
+                < FeatureLevel::CURRENT.0
         {
-            let message = "--observe-only and --take-over need all members and conductors upgraded";
+            let message = "--observe-only and --take-over need a site of this version; run `bessemer cluster upgrade`";
             return Err(Failure::refused(message));
         }
         let passwords = self.passwords.as_ref().map(|path| {

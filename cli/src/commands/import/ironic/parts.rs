@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bessemer_client::{Error, Refusal};
 use bessemer_domain::Cause;
 use bessemer_proto::{message, v1};
-use bessemer_text::legacy;
+
 use prost_types::FieldMask;
 use serde_json::Value;
 use uuid::Uuid;
@@ -260,5 +260,4 @@ impl Run<'_> {
 
 fn is_id_used(refusal: &Refusal) -> bool {
     refusal.cause() == Some(Cause::IdUsed.as_str())
-        || refusal.metadata.get("holder").is_some_and(|it| legacy::is_id_used(it))
 }

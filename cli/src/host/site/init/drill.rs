@@ -70,9 +70,9 @@ impl Init {
             return Ok(());
         }
 
-        let (mut config, options) = configs::member(dirs)?;
+        let mut config = configs::member(dirs)?;
         config.image_caches.clear();
-        let member = bessemer_api::start_with(config, options, stop).await.map_err(|error| {
+        let member = bessemer_api::start(config, stop).await.map_err(|error| {
             failed("the drill's member did not start")(error)
                 .hint("on a host of a site, give another address, such as --address 127.0.0.2")
         })?;

@@ -1,11 +1,9 @@
 //! `init --join`: gets an id and the current keys from a running host.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use bessemer_domain::FeatureLevel;
 use bessemer_host::files::record::{Record, from_json};
 use bessemer_host::files::secrets::Secrets;
 use bessemer_host::files::{self, Access, HostDirs, Membership};
@@ -86,25 +84,15 @@ async fn with_file(secrets: Secrets, address: IpAddr) -> Result<Setup, Failure> 
     dirs.update("ca.pem", &secrets.ca_certificate, Access::Public)?;
     certificates::issue_for_join(&dirs, &secrets.authority()?)?;
     let client = dirs.client(secrets.hosts.clone(), None)?;
-    let status = client
+    client
         .get_status(v1::GetStatusRequest {})
         .await
         .map_err(|error| Failure::new(Exit::Unreachable, error.to_string()).hint(NEW_TOKEN))?;
     let members = client.list_members(v1::ListMembersRequest {}).await?.members;
     let id = members.iter().map(|member| member.id + 1).max().unwrap_or(1);
     let own = Membership::alone(id, address).among(&members);
-    if status.feature_level >= FeatureLevel::HOLDS_SITE.0 {
-        let hosts: Vec<_> = own.others.into_values().collect();
-        return fetch(&dirs.transport("admin")?, &hosts, address, String::new()).await;
-    }
-    if let Some((id, _)) = own.others.iter().find(|(_, host)| **host == address) {
-        return Err(Failure::refused(format!("member {id} has address {address} already"))
-            .hint(format!("if this host replaces it: bessemer cluster remove {id}")));
-    }
-    eprintln!(
-        "warning: the site is not fully upgraded, so this host gets the keys and tokens that the file holds"
-    );
-    Ok(Setup { own, secrets, record: Some(Record::new(BTreeMap::new())) })
+    let hosts: Vec<_> = own.others.into_values().collect();
+    fetch(&dirs.transport("admin")?, &hosts, address, String::new()).await
 }
 
 async fn fetch(

@@ -83,7 +83,7 @@ impl Init {
                 ))
                 .hint("move the directory away; if it has the site's keys, give it with --keys"));
             }
-            let data = configs::member(&self.dirs)?.0.data_dir;
+            let data = configs::member(&self.dirs)?.data_dir;
             if has_data(&data) {
                 return Err(Failure::refused(format!("{} is not empty", data.display())).hint(
                     "stop the services and move it away; or continue with its data by --recover",
@@ -210,7 +210,7 @@ impl Init {
             changes.push(SiteCommand::MoveHosts { addresses: vec![(own.id, self.address)] });
         }
         stop_services(&self.dirs)?;
-        let data = configs::member(&self.dirs)?.0.data_dir;
+        let data = configs::member(&self.dirs)?.data_dir;
         let address = SocketAddr::new(self.address, ports::MEMBER).to_string();
         let (restored, _) =
             Box::pin(recover::recover(&data, Some(address), ACTOR, changes)).await?;
@@ -232,9 +232,9 @@ impl Restoration {
     ) -> Result<Restored, Failure> {
         let address = SocketAddr::new(own.address, ports::MEMBER).to_string();
         let member = SoleMember { id: MemberId(own.id), address: &address };
-        let data = configs::member(dirs)?.0.data_dir;
+        let data = configs::member(dirs)?.data_dir;
         let restored =
-            backup::restore_with(&self.backup, &data, member, ACTOR, keep_only(own, &self.lost));
+            backup::restore(&self.backup, &data, member, ACTOR, keep_only(own, &self.lost));
         restored.map_err(|error| refusal(&error))
     }
 }

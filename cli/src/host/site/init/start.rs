@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bessemer_client::Client;
-use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::site::{Service, Site, settings};
 use bessemer_host::files::record::from_json;
 use bessemer_host::files::{HostDirs, Membership};
@@ -78,10 +77,6 @@ async fn until_services_run(
     client: &Client,
     own: &Membership,
 ) -> Result<(), Failure> {
-    if client.get_status(v1::GetStatusRequest {}).await?.feature_level < FeatureLevel::HOLDS_SITE.0
-    {
-        return Ok(());
-    }
     let view = client
         .sync_host(message!(v1::SyncHostRequest { address: own.address.to_string() }))
         .await?;

@@ -8,7 +8,7 @@ impl CommandBody {
     pub const fn name(&self) -> &'static str {
         match self {
             Self::InitialiseCluster { .. } => "initialise_cluster",
-            Self::RaiseFeatureLevel { .. } => "raise_feature_level",
+
             Self::ConfigureCleaning { .. } => "configure_cleaning",
             Self::RecordCheckpoint { .. } => "record_checkpoint",
             Self::ProvideAndDeploy { .. } => "provide_and_deploy",

@@ -7,9 +7,10 @@ use super::guards::{check_idle, known};
 use crate::machine::rules::identity::other_nodes;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::PortId;
-use crate::model::node::{Fault, Likeness, Node, NodeSpec, SystemIdentity, likeness};
+use crate::model::node::likeness;
+use crate::model::node::{Fault, Likeness, Node, NodeSpec, SystemIdentity};
 use crate::model::port::{LinkKey, MacAddress, PortSpec};
-use crate::model::{Cause, Details, FeatureLevel, Invalid, Refused, Rejection};
+use crate::model::{Cause, Details, Invalid, Refused, Rejection};
 
 pub(super) fn decide(
     state: &State,
@@ -29,18 +30,17 @@ pub(super) fn decide(
         return Err(Refused::of_node(&node.label(), details, reason));
     }
     let mut events = vec![Event::MachineAccepted { identity: identity.clone() }];
-    if state.compare_identity(&node.machine.identity, identity) != Likeness::Same {
+    if likeness(&node.machine.identity, identity) != Likeness::Same {
         events.extend(without_board_properties(node));
     }
     if node.maintenance.as_ref().is_some_and(|it| it.fault == Some(Fault::Power)) {
         events.push(Event::MaintenanceCleared { until: None });
     }
     let mut events: Vec<_> = events.into_iter().map(|it| (Subject::Node(node.id), it)).collect();
-    let takes = force && state.feature_level >= FeatureLevel::ASSIGNS_MACHINES;
-    if takes {
+    if force {
         events.extend(take_from_donors(state, node, identity)?);
     }
-    events.extend(replace_ports(state, node, ports, takes)?);
+    events.extend(replace_ports(state, node, ports, force)?);
     Ok(events)
 }
 

@@ -16,12 +16,6 @@ pub(super) fn initialise(
     Ok(vec![(Subject::Cluster, Event::ClusterInitialised { cluster_id, feature_level })])
 }
 
-/// The level is never lowered, because the history may hold events that need it.
-pub(super) fn raise(state: &State, to: FeatureLevel) -> Vec<(Subject, Event)> {
-    let is_higher = to > state.feature_level;
-    is_higher.then_some((Subject::Cluster, Event::FeatureLevelRaised { to })).into_iter().collect()
-}
-
 pub(super) fn correct_clock(state: &State, to: Timestamp) -> Vec<(Subject, Event)> {
     if state.now <= to {
         return Vec::new();

@@ -18,7 +18,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::InitialiseCluster { cluster_id, feature_level } => {
             cluster::initialise(state, *cluster_id, *feature_level)
         }
-        Body::RaiseFeatureLevel { to } => Ok(cluster::raise(state, *to)),
+
         Body::ConfigureCleaning { policy } => {
             let event = (Subject::Cluster, Event::CleaningConfigured { policy: *policy });
             Ok((*policy != state.cleaning).then_some(event).into_iter().collect())
@@ -173,7 +173,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
             step::report(state, command, claimed(state, *node, *epoch)?, *plan, *index, report)
         }
         Body::ExtendPlan { node, epoch, plan, steps } => {
-            step::extend_plan(state, claimed(state, *node, *epoch)?, *plan, steps)
+            step::extend_plan(claimed(state, *node, *epoch)?, *plan, steps)
         }
         Body::RecordCheckpoint { node, epoch, plan, index, checkpoint } => {
             step::record_checkpoint(claimed(state, *node, *epoch)?, *plan, *index, checkpoint)
@@ -181,7 +181,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::ResetAgent { node, epoch } => Ok(agent::reset(claimed(state, *node, *epoch)?)),
         Body::RecordMachine { node, epoch, facts } => {
             let node = claimed(state, *node, *epoch)?;
-            machine::check_identity(state, node, facts)?;
+            machine::check_identity(node, facts)?;
             Ok(machine::record(node, facts))
         }
         Body::RecordLookupConflict { nodes, message } => {

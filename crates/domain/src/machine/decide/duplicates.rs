@@ -7,15 +7,11 @@ use uuid::Uuid;
 
 use crate::machine::rules::holder::{duplicate_mark, rivals};
 use crate::machine::{Event, SealedEvent, State, Subject};
-use crate::model::FeatureLevel;
 use crate::model::ids::NodeId;
 use crate::model::node::ProvisionState;
 
 /// The changes of marks that follow from the events, which are folded already.
 pub(crate) fn changes(state: &State, events: &[SealedEvent]) -> Vec<(Subject, Event)> {
-    if state.feature_level < FeatureLevel::ASSIGNS_MACHINES {
-        return Vec::new();
-    }
     let mut touched = BTreeSet::new();
     let mut newcomers = BTreeSet::new();
     for record in events.iter().map(|it| &it.record) {
@@ -29,7 +25,7 @@ pub(crate) fn changes(state: &State, events: &[SealedEvent]) -> Vec<(Subject, Ev
                 | Event::MachineAccepted { .. }
                 | Event::ProvisionStateChanged { from: ProvisionState::Enroll, .. },
             ) => newcomers.extend([*id]),
-            // Duplicates from below level 7 are marked by the first request for one of them.
+            // Duplicates in converted data are marked by the first request for one of them.
             (
                 Subject::Node(id),
                 Event::NodeDeleted {}

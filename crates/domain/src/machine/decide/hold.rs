@@ -76,7 +76,7 @@ pub(super) fn release(
 fn cancel_plan(node: &Node) -> Vec<Event> {
     let Some((plan, ..)) = node.current_step() else { return Vec::new() };
     let message =
-        format!("{} was cancelled after a restore; the machine was left as it is", plan.kind);
+        format!("{} was cancelled with its hold; the machine was left as it is", plan.kind);
     let mut events = vec![Event::PlanAborted { message }];
     let from = node.provision.state;
     if node.is_staging() {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use crate::machine::{Event, State, Subject};
-use crate::model::FeatureLevel;
 use crate::model::network::{check_link_text, heard_link};
 use crate::model::node::{Inspected, Node};
 use crate::model::port::PortSpec;
@@ -11,14 +10,11 @@ use crate::model::port::PortSpec;
 /// Creates ports for the unused addresses, and fills empty links. A link is never overwritten.
 pub(super) fn record(state: &State, node: &Node, inspected: &Inspected) -> Vec<(Subject, Event)> {
     let linked = |spec: &PortSpec| {
-        let is_open = state.feature_level >= FeatureLevel::MOVES_PORTS
-            && spec.local_link_connection.is_empty();
+        let is_open = spec.local_link_connection.is_empty();
         let local_link_connection =
             heard_link(&inspected.inventory, spec.address).filter(|_| is_open)?;
         // An agent can report any text as its neighbour.
-        if state.feature_level >= FeatureLevel::ISOLATES_TENANTS {
-            check_link_text(&local_link_connection).ok()?;
-        }
+        check_link_text(&local_link_connection).ok()?;
         Some(Box::new(PortSpec { local_link_connection, ..spec.clone() }))
     };
     let mut events = Vec::new();

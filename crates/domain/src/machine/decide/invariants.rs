@@ -7,10 +7,10 @@ use crate::machine::rules::network::isolation::{
     conflicts, has_other_claims, network_for_former_user,
 };
 use crate::machine::{CommandBody, Event, State, Subject};
+use crate::model::Invalid;
 use crate::model::ids::CommandId;
 use crate::model::node::Node;
 use crate::model::site::SiteChange;
-use crate::model::{FeatureLevel, Invalid};
 
 const FORMER_SYSTEM: &str = "an earlier tenant's system would be moved to a new network; give the \
                              node back to that project for the change, or undeploy it first";
@@ -20,7 +20,7 @@ pub(super) fn check(
     body: &CommandBody,
     events: &[(Subject, Event)],
 ) -> Result<(), Invalid> {
-    if state.feature_level < FeatureLevel::ISOLATES_TENANTS || moves_by_plan(body) {
+    if moves_by_plan(body) {
         return Ok(());
     }
     let touched = state.nodes_to_place(events);

@@ -5,7 +5,7 @@ use crate::model::ids::CommandId;
 use crate::model::kexec::KexecPhase;
 use crate::model::node::{Node, ProvisionState, Step};
 use crate::model::order::Terms;
-use crate::model::{FeatureLevel, Invalid, Rejection};
+use crate::model::{Invalid, Rejection};
 
 /// The request for kexec, if `events` order a deployment and the terms or the node ask for it. The
 /// node's request is read only now, so that all steps of the deployment agree on it.
@@ -22,7 +22,7 @@ pub(super) fn requested(
         matches!(event, Event::ProvisionStateChanged { to: ProvisionState::Adopting, .. })
     });
     let is_asked = terms.kexec || state.node(id)?.spec.kexec() == Ok(Some(true));
-    (is_asked && !adopts && state.feature_level >= FeatureLevel::STARTS_BY_KEXEC)
+    (is_asked && !adopts)
         .then_some((Subject::Node(id), Event::KexecAdvanced { phase: KexecPhase::Requested }))
 }
 

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use crate::machine::{Event, State, Subject};
+use crate::model::Invalid;
 use crate::model::ids::{CommandId, NodeId};
-use crate::model::node::{Likeness, MachineFact, Node};
-use crate::model::{FeatureLevel, Invalid};
+use crate::model::node::{Likeness, MachineFact, Node, likeness};
 
 /// Records the facts that are new.
 pub(super) fn record(node: &Node, facts: &[MachineFact]) -> Vec<(Subject, Event)> {
@@ -47,14 +47,10 @@ pub(super) fn lookup_conflict(
 }
 
 /// Refuses facts that would overwrite the recorded identity with another one.
-pub(super) fn check_identity(
-    state: &State,
-    node: &Node,
-    facts: &[MachineFact],
-) -> Result<(), Invalid> {
+pub(super) fn check_identity(node: &Node, facts: &[MachineFact]) -> Result<(), Invalid> {
     let recorded = &node.machine.identity;
-    let overwrites = |fact: &MachineFact| matches!(fact, MachineFact::Identity(it) if state.compare_identity(recorded, it) != Likeness::Same);
-    if state.feature_level >= FeatureLevel::BINDS_ORDERS && facts.iter().any(overwrites) {
+    let overwrites = |fact: &MachineFact| matches!(fact, MachineFact::Identity(it) if likeness(recorded, it) != Likeness::Same);
+    if facts.iter().any(overwrites) {
         return Err(Invalid::new("identity", "", "differs from the recorded one"));
     }
     Ok(())

@@ -20,7 +20,7 @@ mod inspection_rule;
 mod installer;
 mod invariants;
 mod kexec;
-pub(crate) mod level_6_preview;
+
 mod machine;
 mod management;
 pub(crate) mod network;
@@ -50,24 +50,17 @@ mod volume;
 use self::decision::Decision;
 use crate::machine::{Command, State};
 use crate::model::order::Terms;
-use crate::model::{Cause, FeatureLevel, Refused};
+use crate::model::{Cause, Refused};
 
 /// Decides a command without changing the state.
-///
-/// The order of the stages is stored format: it determines the order of the events, and which
-/// rejection a command with two faults gets.
 pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     let no_terms = Terms::default();
     let terms = command.body.terms().unwrap_or(&no_terms);
     let terms = &tenure::terms_of(state, command.body.order(), terms);
 
-    command.body.check_level(state.feature_level)?;
     hold::check(state, command.body.order())?;
     let mut events = dispatch::dispatch(state, command, terms)
         .map_err(|it| terms::with_lost_race(state, command.body.order(), terms, it))?;
-    if state.feature_level < FeatureLevel::BINDS_ORDERS {
-        return Ok(events);
-    }
     observe_only::check(state, command.body.order(), &events)?;
     terms::check_allocation(state, terms, &events)?;
     network::check_edits(state, &events)?;
@@ -76,9 +69,7 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     let mut events = terms::apply(state, terms, events)?;
     events.extend(terms::confirm_preview(state, terms, &events)?);
     events.extend(occupant::cancel_deferred_orders(state, &events));
-    if state.labels_writes() {
-        tenure::complete(state, command.body.order(), terms, &mut events)?;
-    }
+    tenure::complete(state, command.body.order(), terms, &mut events)?;
     invariants::check(state, command.body.order(), &events)
         .map_err(|it| Refused::new(it, Cause::NetworkConflict))?;
     operation::start_for_command(state, command, terms, &mut events);

@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use super::decision::Decision;
 use super::{owners_ramdisk, rules};
-use crate::machine::record::is_legacy;
-use crate::machine::{Event, State, Subject, legacy};
+use crate::machine::{Event, State, Subject};
 use crate::model::ids::{NodeId, NodeName, PortId};
 use crate::model::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
 use crate::model::order::Terms;
 use crate::model::port::{MacAddress, PortSpec};
-use crate::model::{Cause, FeatureLevel, HAS_ALLOCATION, Invalid, Refused, Rejection, Timestamp};
+use crate::model::{Cause, HAS_ALLOCATION, Invalid, Refused, Rejection, Timestamp};
 
 pub(super) fn create(
     state: &State,
@@ -83,8 +82,6 @@ pub(super) fn update(
 ) -> Decision {
     let mut name = node.name.clone();
     let mut spec = NodeSpec::clone(&node.spec);
-    let ends_allocation =
-        is_legacy(state.feature_level) && legacy::end_tenancy(state, node, changes, &mut spec);
     for key in owners_ramdisk::ended_keys(state, node, changes) {
         spec.driver_info.remove(key);
     }
@@ -97,9 +94,7 @@ pub(super) fn update(
     check_name(state, node.id, name.as_ref())?;
     check_spec(state, &spec)?;
     rules::check(state, node, &spec)?;
-    if state.feature_level >= FeatureLevel::LIMITS_RESULTS {
-        spec.check_limits(&node.spec)?;
-    }
+    spec.check_limits(&node.spec)?;
     // As in Ironic: Metal3 sets the deploy ramdisk again while an inspection waits for it.
     let is_open = node.provision.state == ProvisionState::InspectWait;
     let moves = spec.driver != node.spec.driver
@@ -118,9 +113,6 @@ pub(super) fn update(
     let mut events =
         vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
     events.extend(warning.map(|event| (Subject::Node(node.id), event)));
-    if ends_allocation {
-        events.extend(super::allocation::released(node));
-    }
     Ok(events)
 }
 

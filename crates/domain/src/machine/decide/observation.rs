@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::decision::Decision;
-use crate::machine::rules::identity::describe_change;
+use crate::machine::rules::identity::{completed_identity, describe_change};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{CommandId, PlanId};
-use crate::model::node::{Disk, Likeness, Node, StepStatus, SystemIdentity};
+use crate::model::node::{Disk, Likeness, Node, StepStatus, SystemIdentity, likeness};
 use crate::model::observation::Observation;
 use crate::model::survey::{Assignment, Survey};
-use crate::model::{FeatureLevel, Rejection, Topic};
+use crate::model::{Rejection, Topic};
 
 pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> Decision {
     let parts = state.parts(node.id);
@@ -122,13 +122,13 @@ fn url_secret(
 
 fn bmc_identity(state: &State, node: &Node, seen: &SystemIdentity) -> Vec<Event> {
     let recorded = &node.machine.identity;
-    match state.compare_identity(recorded, seen) {
+    match likeness(recorded, seen) {
         Likeness::Other => {
             let message = describe_change(state, node, "BMC", recorded, seen);
             warning(state, node, Topic::Machine, Some(message)).into_iter().collect()
         }
         Likeness::Same => {
-            let identity = state.completed_identity(recorded, seen.clone());
+            let identity = completed_identity(recorded, seen.clone());
             let new = (identity != *recorded).then_some(Event::IdentityRecorded { identity });
             new.into_iter().chain(warning(state, node, Topic::Machine, None)).collect()
         }
@@ -168,13 +168,11 @@ fn surveyed(
     })
 }
 
-/// From level 7, a root disk that an agent finds again is recorded as it is described now.
+/// A root disk that an agent finds again is recorded as it is described now.
 fn root_disk(state: &State, node: &Node, disk: &Disk) -> Option<Event> {
     let storage = state.storage(node.id);
-    let is_new = storage.chosen_disk().is_none_or(|recorded| {
-        recorded != disk && state.feature_level >= FeatureLevel::SURVEYS_DISKS
-    });
-    let is_kept = storage.chosen_disk().is_some() && storage.written_disk(state, node).is_some();
+    let is_new = storage.chosen_disk() != Some(disk);
+    let is_kept = storage.written_disk().is_some();
     (is_new && node.deployment.is_some())
         .then(|| Event::RootDiskChosen { disk: Box::new(disk.clone()), is_kept })
 }

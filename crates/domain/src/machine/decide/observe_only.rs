@@ -7,16 +7,13 @@ use crate::machine::{CommandBody, Event, State, Subject};
 use crate::model::node::{Node, NodeSpec, Plan, PlanKind, ProvisionState, Trigger};
 use crate::model::site::SiteCommand;
 use crate::model::site::settings::OBSERVE_ONLY;
-use crate::model::{FeatureLevel, Invalid, Refused};
+use crate::model::{Invalid, Refused};
 
 pub(super) fn check(
     state: &State,
     body: &CommandBody,
     events: &[(Subject, Event)],
 ) -> Result<(), Refused> {
-    if state.feature_level < FeatureLevel::OBSERVES_ONLY {
-        return Ok(());
-    }
     if observes_site(body) {
         let mut affected = state.nodes().filter(|it| own_setting(&it.spec) == Ok(None));
         affected.try_for_each(|node| check_at_rest(state, node))?;

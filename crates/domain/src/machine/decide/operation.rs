@@ -6,7 +6,6 @@ use std::mem::discriminant;
 
 use crate::machine::rules::{previewed_work, sources};
 use crate::machine::{Command, CommandBody as Body, Event, SealedEvent, State, Subject};
-use crate::model::FeatureLevel;
 use crate::model::ids::{NodeId, RolloutId};
 use crate::model::node::{Node, PowerRequest, PowerState, PowerTarget, Verb};
 use crate::model::operation::{
@@ -52,9 +51,6 @@ pub(super) fn start(
     terms: &Terms,
     events: &mut Vec<(Subject, Event)>,
 ) {
-    if state.feature_level < FeatureLevel::RECORDS_OPERATIONS {
-        return;
-    }
     let deployment = events.iter().find_map(|(_, event)| {
         if let Event::DeploymentRequested { deployment } = event {
             Some(deployment.id)

@@ -5,7 +5,7 @@ use super::guards::known;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{NodeId, PortId, PortgroupId};
 use crate::model::port::{Port, PortChange, PortSpec};
-use crate::model::{FeatureLevel, Invalid, Rejection, json_limits};
+use crate::model::{Invalid, Rejection, json_limits};
 
 pub(super) fn create(state: &State, id: PortId, spec: &PortSpec) -> Decision {
     known(state, spec.node)?;
@@ -27,9 +27,7 @@ pub(super) fn update(
         return Ok(Vec::new());
     }
     check_group(state, id, &spec)?;
-    if state.feature_level >= FeatureLevel::LIMITS_RESULTS {
-        json_limits::check_change("spec.extra", &before.extra, &spec.extra)?;
-    }
+    json_limits::check_change("spec.extra", &before.extra, &spec.extra)?;
     Ok(vec![(Subject::Port(id), Event::PortUpdated { spec: Box::new(spec) })])
 }
 

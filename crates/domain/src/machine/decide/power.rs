@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::decision::Decision;
-use crate::machine::rules::identity::duplicate;
 use crate::machine::rules::power::{is_power_change, needs_power_sync};
 use crate::machine::{Event, State, Subject};
 use crate::model::node::{
     BootOnce, Fault, Node, NodeSpec, POWER_CHANGE_LIMIT, PowerCause, PowerRequest, PowerState,
     PowerTarget,
 };
-use crate::model::{FeatureLevel, Invalid, Rejection, Timestamp};
+use crate::model::{Invalid, Rejection, Timestamp};
 
 /// The longest timeout allowed for a power change: one day.
 const LIMIT_SECONDS_MAX: u32 = 24 * 60 * 60;
@@ -24,14 +23,6 @@ pub(super) fn request(
     boot_device: Option<BootOnce>,
 ) -> Decision {
     super::guards::check_idle(node, format_args!("power {target}"))?;
-    // From level 7, the conductor's gate refuses the request.
-    if (FeatureLevel::BINDS_ORDERS..FeatureLevel::ASSIGNS_MACHINES).contains(&state.feature_level)
-        && let Some(message) = duplicate(state, node)
-    {
-        return Err(
-            Invalid::new("node", &node.label(), format!("is a duplicate: {message}")).into()
-        );
-    }
     if node.spec.disable_power_off && target.state() == PowerState::Off {
         return Err(Invalid::new(
             "spec.disable_power_off",

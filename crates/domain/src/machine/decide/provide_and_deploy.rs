@@ -7,7 +7,6 @@
 use super::decision::Decision;
 use super::provision::{self, deployment_started};
 use crate::machine::{Command, Event, ProvisionVerb, State, Subject};
-use crate::model::FeatureLevel;
 use crate::model::ids::PlanId;
 use crate::model::node::{
     DeploymentSpec, Node, Plan, PlannedStep, ProvisionState, Step, StepStatus, Verb,
@@ -41,7 +40,7 @@ pub(super) fn request(
 }
 
 /// The events that follow the end of cleaning.
-pub(super) fn cleaned(state: &State, node: &Node, id: PlanId) -> Vec<Event> {
+pub(super) fn cleaned(node: &Node, id: PlanId) -> Vec<Event> {
     let Some(deployment) = node.pending_deployment() else { return Vec::new() };
     if node.spec.retired.is_some() {
         let message = "the node was retired while it was cleaned, and is not deployed".to_owned();
@@ -49,9 +48,8 @@ pub(super) fn cleaned(state: &State, node: &Node, id: PlanId) -> Vec<Event> {
     }
     let mut plan = Plan::deploy(id, &deployment.spec);
     // The kickstart is prepared again, with a disk from the cleaning's survey.
-    let chooses_disk = state.feature_level() >= FeatureLevel::PLANS_INSTALLATIONS;
-    plan.steps
-        .retain(|it| !checks_source(it) || (chooses_disk && it.step == Step::PrepareKickstart));
+
+    plan.steps.retain(|it| !checks_source(it) || it.step == Step::PrepareKickstart);
     deployment_started(node, ProvisionState::Available, Verb::Deploy, plan)
 }
 

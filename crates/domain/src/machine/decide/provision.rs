@@ -13,7 +13,7 @@ use crate::model::node::{
     check_service_steps,
 };
 use crate::model::order::Terms;
-use crate::model::{FeatureLevel, Invalid, Refused, Rejection};
+use crate::model::{Invalid, Refused, Rejection};
 
 pub(super) fn decide(
     state: &State,
@@ -150,9 +150,7 @@ pub(super) fn check_turn(
         refuse_protected(node, verb.as_str())?;
     }
     refuse_in_maintenance(node, verb)?;
-    let fits = spec
-        .check_writes(state.feature_level)
-        .and_then(|()| node.check_fit(state.feature_level, &state.with_hints(node, spec)?));
+    let fits = state.with_hints(node, spec).and_then(|spec| node.check_fit(&spec));
     Ok(fits.map_err(|invalid| invalid.under("deployment"))?)
 }
 
@@ -262,12 +260,12 @@ fn abort(
     Ok(events)
 }
 
-/// `reboot` restarts the machine into its deployed system. From level 7 that is spared a machine
+/// `reboot` restarts the machine into its deployed system. That is spared a machine
 /// that has booted nothing else.
 fn way_back(state: &State, node: &Node, reboot: Plan) -> Plan {
     let has_own_system = state.is_system_untouched(node.id)
         || (node.provision.state == ProvisionState::ServiceFailed && runs_instance(node));
-    if state.feature_level >= FeatureLevel::RECORDS_SYSTEMS && has_own_system {
+    if has_own_system {
         return Plan::power_on(reboot.id, reboot.kind);
     }
     reboot
@@ -385,11 +383,9 @@ fn deploy(
     id: PlanId,
     spec: &DeploymentSpec,
 ) -> Result<Vec<Event>, Rejection> {
-    if state.feature_level >= FeatureLevel::RECORDS_SYSTEMS {
-        check_no_system(state, node, verb).map_err(|reason| {
-            Invalid::new("node", &node.label(), format!("{reason}; `abort` returns to it"))
-        })?;
-    }
+    check_no_system(state, node, verb).map_err(|reason| {
+        Invalid::new("node", &node.label(), format!("{reason}; `abort` returns to it"))
+    })?;
     let mut events = vec![checked_request(state, id, node, verb, spec)?];
     let plan = Plan::deploy(plan, &spec.detected());
     events.extend(deployment_started(node, node.provision.state, verb, plan));
@@ -412,7 +408,6 @@ pub(super) fn checked_request(
     spec: &DeploymentSpec,
 ) -> Result<Event, Rejection> {
     refuse_in_maintenance(node, verb)?;
-    spec.check_writes(state.feature_level).map_err(|invalid| invalid.under("deployment"))?;
     requested(state, id, node, spec)
 }
 
@@ -473,8 +468,7 @@ pub(crate) fn deployment_for(
 ) -> Result<Box<Deployment>, Rejection> {
     let has_no_hints = spec.root_device.is_empty();
     let spec = state.with_hints(node, spec)?;
-    node.check_deployment_at(state.feature_level, &spec)
-        .map_err(|invalid| invalid.under("deployment"))?;
+    node.check_deployment(&spec).map_err(|invalid| invalid.under("deployment"))?;
     let deployment = Deployment {
         id,
         hinted_by_node: has_no_hints && !spec.root_device.is_empty(),
@@ -526,9 +520,6 @@ fn inherited(
     spec: &DeploymentSpec,
     terms: &Terms,
 ) -> Result<DeploymentSpec, Invalid> {
-    if state.feature_level < FeatureLevel::BINDS_ORDERS {
-        return Ok(spec.clone());
-    }
     state.inherit(node, None, terms, spec.clone())
 }
 

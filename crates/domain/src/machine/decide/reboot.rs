@@ -6,16 +6,12 @@
 use super::conductor;
 use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
-use crate::model::FeatureLevel;
 use crate::model::ids::ConductorId;
 use crate::model::site::{Host, HostState, Reboot, Site};
 
 /// The drains that follow from the records that `site` has gained or lost.
 pub(super) fn drains(state: &State, site: &mut Site) -> Decision {
     let mut events = Vec::new();
-    if state.feature_level < FeatureLevel::DERIVES_DRAINS {
-        return Ok(events);
-    }
     for (id, before) in &state.site.hosts {
         let name = ConductorId::try_new(&Host::name(*id))?;
         let Some((host, known)) = site.hosts.get_mut(id).zip(state.conductor(&name)) else {
@@ -43,8 +39,7 @@ pub(super) fn by_operator(
     mut events: Vec<(Subject, Event)>,
 ) -> Vec<(Subject, Event)> {
     let mut site = Site::clone(&state.site);
-    if state.feature_level >= FeatureLevel::DERIVES_DRAINS
-        && let Some(id) = state.site.hosts.keys().find(|id| Host::name(**id) == name.as_str())
+    if let Some(id) = state.site.hosts.keys().find(|id| Host::name(**id) == name.as_str())
         && let Some(host) = site.hosts.get_mut(id)
     {
         host.reboot = host.reboot.filter(|_| drains).map(|it| Reboot { was_drained: true, ..it });

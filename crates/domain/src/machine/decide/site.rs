@@ -16,7 +16,7 @@ pub(super) fn decide(state: &State, commands: &[SiteCommand], now: Timestamp) ->
             commanded.extend(values.keys().map(String::as_str));
         }
     }
-    commanded.iter().try_for_each(|key| check_site_vlan(state, &site, key))?;
+    commanded.iter().try_for_each(|key| check_site_vlan(&site, key))?;
     let drains = super::reboot::drains(state, &mut site)?;
     let changes = state.site.changes_to(&site).into_iter();
     let events = changes.map(|change| Event::SiteChanged { change: Box::new(change) });

@@ -20,7 +20,7 @@ use crate::model::node::{
     Verb, Volumes, check_agent_steps, check_template_steps,
 };
 use crate::model::progress::Checkpoint;
-use crate::model::{FeatureLevel, Problem, Reason, Rejection};
+use crate::model::{Problem, Reason, Rejection};
 
 pub(super) fn report(
     state: &State,
@@ -74,15 +74,9 @@ pub(super) fn record_checkpoint(
 
 /// Adds the steps that the agent offers to a deployment that has just booted it. A repeat adds
 /// nothing.
-pub(super) fn extend_plan(
-    state: &State,
-    node: &Node,
-    plan_id: PlanId,
-    steps: &[RequestedStep],
-) -> Decision {
+pub(super) fn extend_plan(node: &Node, plan_id: PlanId, steps: &[RequestedStep]) -> Decision {
     if let Some((plan, _, planned)) = node.current_step()
         && (plan.id, plan.kind, &planned.step) == (plan_id, PlanKind::Clean, &Step::PrepareCleaning)
-        && state.feature_level >= FeatureLevel::OBSERVES_RESULTS
     {
         return extend_cleaning(node, plan, steps);
     }
@@ -135,8 +129,7 @@ struct CurrentStep<'a> {
 impl CurrentStep<'_> {
     fn started(&self, state: &State, command: &Command) -> Vec<Event> {
         // The other readiness checks are the conductor's, but it does not see every node.
-        if state.feature_level >= FeatureLevel::REFUSES_SHARED_BMCS
-            && self.index == 0
+        if self.index == 0
             && self.step.status == StepStatus::Pending
             && let Err(problem) = check_bmc_for(state, self.node, self.plan)
                 .and_then(|()| state.check_runbook(self.node, self.plan))
@@ -161,9 +154,7 @@ impl CurrentStep<'_> {
         let (attempt, until) = match self.step.status {
             StepStatus::Running { attempt, until, .. } => (attempt + 1, until),
             StepStatus::Pending | StepStatus::Done { .. } | StepStatus::Failed { .. } => {
-                let observes = state.feature_level >= FeatureLevel::OBSERVES_RESULTS;
-                let more = observes.then(|| step.time_for_boot_settings(&self.node.spec));
-                (1, state.now() + step.limit() + more.unwrap_or_default())
+                (1, state.now() + step.limit() + step.time_for_boot_settings(&self.node.spec))
             }
         };
         let mut events =
@@ -246,7 +237,7 @@ impl CurrentStep<'_> {
             | PlanKind::AbortService => self.done(state),
             PlanKind::Clean => {
                 let mut events = self.done(state);
-                events.extend(provide_and_deploy::cleaned(self.site, self.node, command.id));
+                events.extend(provide_and_deploy::cleaned(self.node, command.id));
                 events
             }
             PlanKind::Stage => {
@@ -273,8 +264,7 @@ impl CurrentStep<'_> {
 
     /// Whether a rollout has started this manual cleaning on an `available` node.
     fn returns_to_available(&self) -> bool {
-        self.site.feature_level >= FeatureLevel::SCHEDULES_ROLLOUTS
-            && self.node.provision.target == Some(ProvisionState::Available)
+        self.node.provision.target == Some(ProvisionState::Available)
     }
 
     /// A retired node does not become `available` after cleaning.
@@ -304,8 +294,7 @@ impl CurrentStep<'_> {
         events.extend(self.node.pending_deployment().map(|_| Event::DeploymentCleared {}));
         // Do not leave the machine running a partial deployment. A silent system is complete, and
         // may only lack the means to report.
-        let is_complete = matches!(self.step.step, Step::WaitForBoot(_))
-            && state.feature_level >= FeatureLevel::KEEPS_SILENT_SYSTEMS;
+        let is_complete = matches!(self.step.step, Step::WaitForBoot(_));
         if state.is_held_by(self.node, self.plan) && !is_complete {
             events.push(power_off(state));
         }
@@ -314,9 +303,10 @@ impl CurrentStep<'_> {
 
     /// The reason to fail a step that the conductor reported as successful, if any.
     fn refusal(&self, state: &State, result: &StepResult) -> Option<(&'static str, String)> {
-        if state.rollout_of(self.node).is_some_and(|(_, mut terms)| {
-            !terms.content.learn(state.feature_level, self.node, result)
-        }) {
+        if state
+            .rollout_of(self.node)
+            .is_some_and(|(_, mut terms)| !terms.content.learn(self.node, result))
+        {
             let message = "the source has changed since another node of the rollout resolved it";
             return Some((Reason::ImageChanged.as_str(), message.to_owned()));
         }
@@ -334,13 +324,7 @@ impl CurrentStep<'_> {
         {
             return Some((problem.reason.as_str(), problem.message));
         }
-        // From level 7 the conductor alone decides this, because the inventory may be outdated.
-        let StepResult::Image(image) = result else { return None };
-        if state.feature_level >= FeatureLevel::SURVEYS_DISKS {
-            return None;
-        }
-        let too_small = self.node.inventory.as_deref()?.too_small_for(image.raw_size_bytes);
-        too_small.map(|reason| (Reason::ImageLargerThanDisk.as_str(), reason))
+        None
     }
 
     fn moved(&self, trigger: Trigger) -> Option<Event> {

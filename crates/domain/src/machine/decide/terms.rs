@@ -2,7 +2,6 @@
 
 use super::decision::Decision;
 use super::guards::known;
-use super::level_6_preview;
 use crate::machine::rules::expectation;
 use crate::machine::{CommandBody, Event, State, Subject};
 use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node};
@@ -80,8 +79,7 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 return Err(Refused::of_node(&node.label(), Cause::DeploymentChanged, reason));
             }
             added.extend(
-                pin_content(state, &terms.content, node, deployment)
-                    .map(|event| (subject.clone(), event)),
+                pin_content(&terms.content, node, deployment).map(|event| (subject.clone(), event)),
             );
             if let message @ Some(_) = terms.first_boot_warning.clone() {
                 added.push((
@@ -92,13 +90,11 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
             if starts_anew {
                 continue;
             }
-            if let message @ Some(_) =
-                state.tenancy(node).handover_warning(state, node, deployment, terms)
-            {
+            if let message @ Some(_) = state.tenures(node).handover_warning(state, node, terms) {
                 let event = Event::WarningChanged { topic: Topic::Handover, message };
                 added.push((subject.clone(), event));
             }
-            if let Some(disk) = state.storage(id).kept_disk(state, node, terms, deployment)? {
+            if let Some(disk) = state.storage(id).kept_disk(node, terms, deployment) {
                 added.push((
                     subject.clone(),
                     Event::RootDiskChosen { disk: Box::new(disk), is_kept: true },
@@ -123,17 +119,12 @@ fn resolved_for_rollout(
     let node = state.node(*id)?;
     let (rollout, known) = state.rollout_of(node)?;
     let mut terms = Box::new(known.clone());
-    terms.content.learn(state.feature_level, node, result);
+    terms.content.learn(node, result);
     (*terms != known).then_some((Subject::Rollout(rollout), Event::RolloutTermsRecorded { terms }))
 }
 
 /// Makes a new deployment one of this content.
-fn pin_content(
-    state: &State,
-    content: &Content,
-    node: &Node,
-    deployment: &mut Deployment,
-) -> Option<Event> {
+fn pin_content(content: &Content, node: &Node, deployment: &mut Deployment) -> Option<Event> {
     let spec = &mut deployment.spec;
     if let (Some(image), Some(checksum)) = (&mut spec.image, &content.checksum) {
         if spec.deploy_interface == DeployInterface::Direct
@@ -150,7 +141,7 @@ fn pin_content(
     } else if [DeployInterface::Direct, DeployInterface::Ansible].contains(&spec.deploy_interface)
         && spec.image_download_source == ImageDownloadSource::Local
     {
-        deployment.image = content.image_for(state.feature_level, node, spec).cloned();
+        deployment.image = content.image_for(node, spec).cloned();
     }
     None
 }
@@ -167,10 +158,8 @@ pub(super) fn confirm_preview(
             details: terms.preview_details.clone(),
         });
     }
-    if let Some(expected) = &terms.expectation {
-        return expectation::confirm(state, events, expected);
+    match &terms.expectation {
+        Some(expected) => expectation::confirm(state, events, expected),
+        None => Ok(Vec::new()),
     }
-    // A member that has not seen level 7 yet still proposes digests.
-    let confirm = |expected| Ok(level_6_preview::confirm(state, events, expected)?);
-    terms.expected.as_deref().into_iter().map(confirm).collect()
 }

@@ -51,15 +51,18 @@ pub enum Event {
     ClusterInitialised {
         /// The cluster's id.
         cluster_id: ClusterId,
-        /// The feature level that all initial members supported.
+        /// The feature level of the version that founded the cluster.
         #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
         feature_level: FeatureLevel,
     },
-    /// All hosts support a higher feature level, which is now in effect.
+    /// The cluster was upgraded, and the rules of a higher feature level are now in effect.
     #[serde(rename = "cluster.feature_level_raised")]
     FeatureLevelRaised {
         /// The new feature level.
         to: FeatureLevel,
+        /// The feature level until now. Versions up to 0.4.0 omit it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        from: Option<FeatureLevel>,
     },
     /// The site's erase priorities changed.
     #[serde(rename = "cluster.cleaning_configured")]
@@ -586,7 +589,11 @@ pub enum Event {
     /// A machine that is unused according to the backup was found off, with empty disks.
     #[serde(rename = "node.vacancy_confirmed")]
     VacancyConfirmed {},
-    /// An operator released the node after a restore.
+    /// An upgrade after a crash has decided the node's last order again. The work waits for an
+    /// operator, because the earlier version may have refused that order.
+    #[serde(rename = "node.held")]
+    NodeHeld {},
+    /// An operator released the node from its hold.
     #[serde(rename = "node.hold_released")]
     HoldReleased {
         /// Whether its pending work continues. Otherwise that is cancelled.

@@ -104,6 +104,7 @@ names! {
     MachineAccepted => "node.machine_accepted",
     IdleTimeoutCancelled => "node.idle_timeout_cancelled",
     VacancyConfirmed => "node.vacancy_confirmed",
+    NodeHeld => "node.held",
     HoldReleased => "node.hold_released",
     RolloutNodeSkipped => "rollout.node_skipped",
     RootDiskChosen => "node.root_disk_chosen",

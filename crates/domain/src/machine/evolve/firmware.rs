@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use crate::machine::{Event, EventRecord, State, Subject};
-use crate::model::FeatureLevel;
 use crate::model::baseline::Baseline;
 use crate::model::ids::TemplateId;
 use crate::model::template::TemplateKind;
@@ -11,9 +10,7 @@ use crate::model::template::TemplateKind;
 impl State {
     pub(super) fn fold_firmware(&mut self, record: &EventRecord) {
         let Subject::Node(id) = record.subject else { return };
-        if let Event::FirmwareRecorded { firmware } = &record.event
-            && self.feature_level >= FeatureLevel::TRACKS_FIRMWARE
-        {
+        if let Event::FirmwareRecorded { firmware } = &record.event {
             self.firmware.insert(id, firmware, record.at);
         } else if matches!(record.event, Event::NodeDeleted {} | Event::MachineAccepted { .. }) {
             self.firmware.remove(id);

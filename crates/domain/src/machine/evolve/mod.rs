@@ -6,15 +6,14 @@ mod rollout;
 
 use std::sync::Arc;
 
-use crate::machine::legacy;
-use crate::machine::record::{NodeChange, NodeRecord, is_legacy};
-use crate::machine::{Event, EventRecord, Restored, SealedEvent, State, Subject, Tip};
+use crate::machine::Restored;
+use crate::machine::record::{NodeChange, NodeRecord};
+use crate::machine::{Event, EventRecord, SealedEvent, State, Subject, Tip};
+use crate::model::EventHash;
 use crate::model::allocation::Allocation;
 use crate::model::conductor::{Conductor, Registration};
 use crate::model::ids::{AllocationId, CommandId, ConductorId, NodeId};
-use crate::model::node::Node;
 use crate::model::site::{Credential, Phase};
-use crate::model::{EventHash, FeatureLevel};
 
 /// A resource's spec after an event; `None` if the event deletes it.
 macro_rules! spec_after {
@@ -77,7 +76,7 @@ impl State {
     pub(crate) fn fold(&mut self, record: &EventRecord, hash: EventHash) {
         match &record.subject {
             Subject::Cluster => self.fold_cluster(record),
-            Subject::Node(id) => self.fold_node(*id, record, hash),
+            Subject::Node(id) => self.fold_node(*id, record, hash, NodeRecord::fold),
             Subject::Conductor(id) => self.fold_conductor(id, record),
             Subject::Allocation(id) => self.fold_allocation(*id, record),
             Subject::Port(id) => {
@@ -116,50 +115,30 @@ impl State {
     }
 
     fn fold_cluster(&mut self, record: &EventRecord) {
-        if let Event::ClusterInitialised { cluster_id, feature_level } = &record.event {
+        if let Event::ClusterInitialised { cluster_id, .. } = &record.event {
             self.cluster_id = Some(*cluster_id);
-            self.feature_level = *feature_level;
         }
-        if let Event::FeatureLevelRaised { to } = &record.event {
-            if self.feature_level < FeatureLevel::ISOLATES_TENANTS
-                && *to >= FeatureLevel::ISOLATES_TENANTS
-            {
-                let is_unused = |it: &&Node| it.spec.separates_tenants() && it.deployment.is_none();
-                for id in self.nodes().filter(is_unused).map(|it| it.id).collect::<Vec<_>>() {
-                    self.records[&id].assume_agent_was_booted();
-                }
-            }
-            if is_legacy(self.feature_level) && !is_legacy(*to) {
-                let converted = self.nodes().map(|it| {
-                    (it.id, legacy::convert(self, it), legacy::convert_tenancy(self, it))
-                });
-                for (id, storage, (tenures, network)) in converted.collect::<Vec<_>>() {
-                    self.records[&id].replace_legacy(storage, tenures, network);
-                }
-            }
-            self.feature_level = *to;
+        if let Event::FeatureLevelRaised { .. } = record.event {
+            self.converted_at = Some(record.revision);
         }
         if let Event::CleaningConfigured { policy } = &record.event {
             self.cleaning = *policy;
         }
         if let Event::ClusterRestored { restoration, from_revision } = &record.event {
             self.restored = Some(Restored { id: *restoration, from_revision: *from_revision });
-            if self.feature_level >= FeatureLevel::BINDS_ORDERS {
-                let ids: Vec<_> = self.records.keys().copied().collect();
-                for id in ids {
-                    self.records[&id].mark_restored(self.feature_level);
-                }
-                // The hosts may have newer credentials, and a join token may have been used since.
-                let site = Arc::make_mut(&mut self.site);
-                if self.feature_level >= FeatureLevel::REMEMBERS_ROTATIONS
-                    && let Some(rotation) = site.rotations.get(&Credential::Authority)
-                    && rotation.phase == Phase::Complete
-                {
-                    site.earlier_authority_rotation = Some(rotation.id.clone());
-                }
-                site.rotations.clear();
-                site.join_tokens.clear();
+            let ids: Vec<_> = self.records.keys().copied().collect();
+            for id in ids {
+                self.records[&id].mark_restored();
             }
+            // The hosts may have newer credentials, and a join token may have been used since.
+            let site = Arc::make_mut(&mut self.site);
+            if let Some(rotation) = site.rotations.get(&Credential::Authority)
+                && rotation.phase == Phase::Complete
+            {
+                site.earlier_authority_rotation = Some(rotation.id.clone());
+            }
+            site.rotations.clear();
+            site.join_tokens.clear();
         }
         if let Event::ClockCorrected { to } = record.event {
             self.set_time_back(to);
@@ -180,7 +159,14 @@ impl State {
         self.cluster_version = record.sequence;
     }
 
-    fn fold_node(&mut self, id: NodeId, record: &EventRecord, hash: EventHash) {
+    /// Keeps the indexes current while `fold` changes the node's record.
+    pub(crate) fn fold_node(
+        &mut self,
+        id: NodeId,
+        record: &EventRecord,
+        hash: EventHash,
+        fold: impl FnOnce(&mut NodeRecord, &NodeChange<'_>),
+    ) {
         let is_observe_only = if let Event::NodeUpdated { spec, .. } = &record.event {
             self.is_observe_only(spec)
         } else {
@@ -224,7 +210,7 @@ impl State {
         if matches!(record.event, Event::NodeTimesCorrected {}) {
             clock::correct_node(Arc::make_mut(&mut known.node), record.at);
         }
-        known.fold(&NodeChange { record, hash, level: self.feature_level, is_observe_only });
+        fold(known, &NodeChange { record, hash, is_observe_only });
         if let Some(old_uuid) = old_uuid {
             indexes.identify(id, old_uuid, known.node.system_uuid());
         }

@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 use super::NodeChange;
 use super::warnings::Warnings;
 use crate::machine::{Event, Hold};
+use crate::model::Topic;
 use crate::model::kexec::KexecPhase;
 use crate::model::node::{
     AgentBinding, EarlyBoot, IdleAgent, ManagementChange, Node, Plan, PlanKind, PowerState,
     PowerTarget, ProvisionState, Step, StepResult,
 };
-use crate::model::{FeatureLevel, Topic};
 
 const REVOKED_TOKENS_MAX: usize = 4;
 
@@ -24,9 +24,9 @@ pub(crate) struct Agent {
     /// Whether the node's boot settings have changed since its idle agent was booted. No plan
     /// reuses such an agent, but the idle timeout needs it to respond.
     pub(crate) is_outdated: bool,
-    /// From feature level 7, for a node whose ports are managed.
+    /// Set for a node whose ports are managed.
     pub(crate) boot: Option<AgentBoot>,
-    /// From feature level 8, while a deployment that has asked for kexec is in progress.
+    /// Set while a deployment that has asked for kexec is in progress.
     pub(crate) kexec: Option<KexecPhase>,
 }
 
@@ -42,19 +42,14 @@ pub(crate) enum AgentBoot {
 }
 
 impl Agent {
-    pub(super) fn fold(
+    pub(crate) fn fold(
         &mut self,
         node: &mut Node,
         hold: Option<&Hold>,
         warnings: &mut Warnings,
         change: &NodeChange<'_>,
     ) {
-        if change.level < FeatureLevel::BINDS_ORDERS {
-            return self.fold_binding(node, change);
-        }
-        if change.level >= FeatureLevel::ISOLATES_TENANTS {
-            self.fold_boot(node, change);
-        }
+        self.fold_boot(node, change);
         let event = change.event();
         let was_idle = node.machine.idle.is_some();
         if was_idle && matches!(event, Event::PlanStarted { plan } if inherits_idle_agent(plan)) {
@@ -108,8 +103,7 @@ impl Agent {
         };
     }
 
-    /// The rules of all feature levels.
-    fn fold_binding(&mut self, node: &mut Node, change: &NodeChange<'_>) {
+    pub(crate) fn fold_binding(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         match change.event() {
             Event::AgentBound { token_digest } => {
                 node.agent =
@@ -117,10 +111,7 @@ impl Agent {
             }
             Event::AgentReset {} => node.agent = None,
             Event::NodeUpdated { spec, .. } if !node.spec.boots_same_agent(spec) => {
-                if change.level >= FeatureLevel::BINDS_ORDERS
-                    && node.has_idle_agent()
-                    && node.spec.has_same_machine(spec)
-                {
+                if node.has_idle_agent() && node.spec.has_same_machine(spec) {
                     self.is_outdated = true;
                 } else {
                     forbid_reuse(node);
@@ -133,7 +124,7 @@ impl Agent {
             Event::PowerRequested { target, .. } if *target != PowerTarget::On => end_idle(node),
             Event::PowerChanged { state: PowerState::Off, .. } => end_idle(node),
             Event::ProvisionStateChanged { from: ProvisionState::Available, to, .. }
-                if to.is_transient() && change.level >= FeatureLevel::SAVES_BOOTS =>
+                if to.is_transient() =>
             {
                 node.machine.early_boot = Some(EarlyBoot::Allowed);
             }
@@ -218,7 +209,7 @@ fn fold_idle_timeout(node: &mut Node, hold: Option<&Hold>, warnings: &mut Warnin
 }
 
 /// Unbinds the idle agent. The machine is still powered off at the idle timeout.
-fn forbid_reuse(node: &mut Node) {
+pub(crate) fn forbid_reuse(node: &mut Node) {
     if let Some(idle) = &mut node.machine.idle {
         idle.token_digest = None;
         node.agent = None;

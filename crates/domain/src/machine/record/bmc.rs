@@ -3,13 +3,12 @@
 
 use super::NodeChange;
 use crate::machine::{Event, Hold};
-use crate::model::FeatureLevel;
+use crate::model::node::ProvisionState;
 use crate::model::node::{
-    BootChangeCause, ManagementChange, ManagementRequest, Node, PlanKind, PowerRequest,
-    PowerTarget, ProvisionState,
+    BootChangeCause, ManagementChange, ManagementRequest, Node, PlanKind, PowerRequest, PowerTarget,
 };
 
-pub(super) fn fold(
+pub(crate) fn fold(
     node: &mut Node,
     hold: Option<&Hold>,
     has_remains: bool,
@@ -52,13 +51,6 @@ pub(super) fn fold(
                 free_drive(node, change);
             }
         }
-        // A medium ends with its project. From level 8, the sweep requests that.
-        Event::NodeUpdated { spec, .. } if change.level == FeatureLevel::ISOLATES_TENANTS => {
-            let has_left = node.spec.departed(spec).next().is_some();
-            if has_left && node.deployment.is_none() && node.management.has_medium() {
-                free_drive(node, change);
-            }
-        }
         // An earlier detach may have failed.
         Event::ProvisionStateChanged { to: ProvisionState::Available, .. }
             if has_remains && node.management.has_medium() =>
@@ -75,7 +67,7 @@ pub(super) fn fold(
 
 /// The drive of an observed node may hold the other system's medium by now. It is freed by the
 /// first plan after the takeover.
-fn free_drive(node: &mut Node, change: &NodeChange<'_>) {
+pub(crate) fn free_drive(node: &mut Node, change: &NodeChange<'_>) {
     if !change.is_observe_only {
         node.management.free_drive(change.at());
     }

@@ -8,7 +8,6 @@ use crate::model::node::{BootChangeCause, BootMode, ManagementChange, Node, Seen
 
 /// The boot settings with which a system ran. An unknown one is `None`. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BootSettings {
     /// The boot mode.
     pub mode: Option<BootMode>,

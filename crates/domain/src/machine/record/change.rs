@@ -5,13 +5,13 @@ use crate::model::node::{
     FirmwareStep, Node, Plan, PlanKind, PowerState, ProvisionState, Step, StepResult, Trigger,
 };
 use crate::model::progress::Checkpoint;
-use crate::model::{EventHash, FeatureLevel, Timestamp};
+use crate::model::{EventHash, Timestamp};
 
 pub(crate) struct NodeChange<'a> {
     pub(crate) record: &'a EventRecord,
     /// Zero in a conductor's share, which receives events without their hashes.
     pub(crate) hash: EventHash,
-    pub(crate) level: FeatureLevel,
+
     /// Whether the node is `observe_only` once the event is folded.
     pub(crate) is_observe_only: bool,
 }

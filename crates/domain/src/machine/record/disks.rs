@@ -9,7 +9,7 @@ use crate::model::node::{
     Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, Step, StepResult,
 };
 use crate::model::progress::Checkpoint;
-use crate::model::survey::{PreviewedDisks, RootVolume, Source, Survey};
+use crate::model::survey::{Location, PreviewedDisks, RootVolume, Source, Survey};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Disks {
@@ -30,6 +30,13 @@ pub(crate) struct Disks {
 }
 
 impl Disks {
+    /// The disks and arrays that agents have seen since the last inspection or cleaning.
+    pub(crate) fn known(&self, node: &Node) -> Vec<Disk> {
+        let Some(survey) = &self.survey else { return [node.disks(), &self.missing].concat() };
+        let own = survey.disks.iter().filter(|it| it.location != Location::Bmc).map(|it| &it.disk);
+        own.chain(&self.missing).cloned().collect()
+    }
+
     pub(super) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         match change.event() {
             Event::InventoryRecorded { inventory } => {
@@ -91,7 +98,7 @@ impl Disks {
 
     /// The last survey, unless the volumes have changed since. ironic-python-agent reports no disks
     /// that could replace an outdated one.
-    pub(super) fn valid_survey(&self) -> Option<&Survey> {
+    pub(crate) fn valid_survey(&self) -> Option<&Survey> {
         self.survey.as_deref().filter(|it| !it.is_outdated || it.source == Source::PythonAgent)
     }
 

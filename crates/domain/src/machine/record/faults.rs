@@ -4,7 +4,7 @@ use super::NodeChange;
 use crate::machine::Event;
 use crate::model::node::{Fault, Maintenance, Node, Plan, PlanKind, ProvisionState, Trigger, Verb};
 
-pub(super) fn fold(node: &mut Node, change: &NodeChange<'_>) {
+pub(crate) fn fold(node: &mut Node, change: &NodeChange<'_>) {
     if change.power_state().is_some()
         && matches!(node.fault, Some(Fault::Power | Fault::RescueAbort))
     {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::NodeChange;
 use crate::machine::Event;
+use crate::model::Timestamp;
 use crate::model::node::{FirmwareComponent, Node, PlanKind, Trigger};
 use crate::model::observation::updated_note;
 use crate::model::progress::Checkpoint;
-use crate::model::{FeatureLevel, Timestamp};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct FirmwareUpdates {
@@ -15,14 +15,14 @@ pub(crate) struct FirmwareUpdates {
     pub(crate) may_be_running: bool,
     /// The version that an update has last installed, and when, by component.
     pub(crate) installed: BTreeMap<String, (String, Timestamp)>,
-    /// The digest of the recorded values, from feature level 8. Conductors have only this.
+    /// The digest of the recorded values. Conductors have only this.
     pub(crate) digest: Option<String>,
     /// Whether the last plan is a service or a manual cleaning that has started the machine.
     pub(crate) has_restarted: bool,
 }
 
 impl FirmwareUpdates {
-    pub(super) fn fold(
+    pub(crate) fn fold(
         &mut self,
         node: &mut Node,
         step_notes: &[(usize, String)],
@@ -31,9 +31,7 @@ impl FirmwareUpdates {
         match change.event() {
             Event::FirmwareRecorded { firmware } => {
                 node.firmware = Some(change.record.revision);
-                if change.level >= FeatureLevel::TRACKS_FIRMWARE {
-                    self.digest = Some(firmware.digest());
-                }
+                self.digest = Some(firmware.digest());
                 let Some((_, index, _)) = node.current_step() else { return };
                 // The step notes each component whose new version it has read back.
                 for FirmwareComponent { name, version } in &firmware.components {
@@ -46,8 +44,8 @@ impl FirmwareUpdates {
             }
             Event::CheckpointReached { checkpoint } if checkpoint.name == Checkpoint::RESTART => {
                 let kind = node.plan.as_ref().map(|plan| plan.kind);
-                self.has_restarted = change.level >= FeatureLevel::SCHEDULES_ROLLOUTS
-                    && matches!(kind, Some(PlanKind::Service | PlanKind::ManualClean));
+                self.has_restarted =
+                    matches!(kind, Some(PlanKind::Service | PlanKind::ManualClean));
             }
             Event::PlanStarted { plan } => {
                 self.has_restarted = false;

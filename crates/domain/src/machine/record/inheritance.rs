@@ -1,18 +1,14 @@
-//! The deployment from which a rebuild inherits once the node no longer has it, from feature
-//! level 7.
+//! The deployment from which a rebuild inherits once the node no longer has it.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{NodeChange, Tenures, is_legacy};
+use super::{NodeChange, Tenures};
 use crate::machine::Event;
-use crate::machine::legacy::Tenancy;
-use crate::model::FeatureLevel;
-use crate::model::node::{
-    DeployInterface, Deployment, Node, PlanKind, ProvisionState, Step, Trigger,
-};
-use crate::model::order::{PRIVATE_PARTS, Part};
+use crate::model::node::{DeployInterface, ProvisionState, Step, Trigger};
+use crate::model::node::{Deployment, Node, PlanKind};
+use crate::model::order::Part;
 use crate::model::tenure::Item;
 
 /// The names are stored.
@@ -38,16 +34,13 @@ impl Inheritance {
     }
 
     /// `ended` is the previous deployment, if this event ends the way back to it.
-    pub(super) fn fold(
+    pub(crate) fn fold(
         &mut self,
         node: &Node,
         ended: Option<Box<Deployment>>,
-        (tenancy, tenures): (&Tenancy, &Tenures),
+        tenures: &Tenures,
         change: &NodeChange<'_>,
     ) {
-        if change.level < FeatureLevel::RECORDS_SYSTEMS {
-            return;
-        }
         if let Event::OperationStarted { order } = change.event()
             && order.deployment.is_some()
         {
@@ -55,11 +48,8 @@ impl Inheritance {
         }
         let Some(own) = &node.deployment else { return *self = Self::default() };
         if let Some(ended) = ended.filter(|it| it.id != own.id) {
-            let predates_lease =
-                tenancy.deployments.get(&ended.id).is_some_and(|it| *it != node.spec.lessee);
             if ended.spec.uses_disks() || self.earlier.is_none() {
                 self.earlier = Some(ended);
-                self.replace(PRIVATE_PARTS.into_iter().filter(|_| predates_lease), own);
             }
             self.separate(tenures, own);
         }
@@ -78,11 +68,7 @@ impl Inheritance {
                     self.earlier.get_or_insert_with(|| own.clone());
                 }
             }
-            Event::NodeUpdated { spec, .. }
-                if is_legacy(change.level) && spec.lessee != node.spec.lessee =>
-            {
-                self.replace(PRIVATE_PARTS, own);
-            }
+
             Event::ProvisionStateChanged { to: ProvisionState::Active, trigger, .. } => {
                 let reset = std::mem::take(&mut self.reset);
                 if own.spec.uses_disks() {
@@ -90,7 +76,7 @@ impl Inheritance {
                     self.preserves_ephemeral = false;
                 } else if deploys && *trigger == Trigger::Done {
                     self.separate(tenures, own);
-                    self.carry_through(change.level, reset, own);
+                    self.carry_through(reset, own);
                 }
             }
             // The attempt's disk has lost its data, and another one may still hold some.
@@ -122,11 +108,10 @@ impl Inheritance {
     }
 
     /// A live system's hints replace the earlier ones, and its config drive stands in for none.
-    fn carry_through(&mut self, level: FeatureLevel, mut parts: BTreeSet<Part>, live: &Deployment) {
+    fn carry_through(&mut self, mut parts: BTreeSet<Part>, live: &Deployment) {
         // `separate` may have replaced another tenure's deployment with a live one, which then
         // holds that deployment's root device hints. They must outlast the live deployment.
         if let Some(replaced) = self.earlier.take_if(|it| !it.spec.uses_disks())
-            && !is_legacy(level)
             && !replaced.spec.root_device.is_empty()
         {
             self.earlier.insert(Box::new(live.clone())).take_part(Part::RootDisk, &replaced);
@@ -137,7 +122,7 @@ impl Inheritance {
         self.replace(parts, live);
     }
 
-    fn replace(&mut self, parts: impl IntoIterator<Item = Part>, later: &Deployment) {
+    pub(crate) fn replace(&mut self, parts: impl IntoIterator<Item = Part>, later: &Deployment) {
         if let Some(earlier) = &mut self.earlier {
             parts.into_iter().for_each(|part| earlier.take_part(part, later));
         }

@@ -5,46 +5,45 @@
 //! before the event, which the order in `Parts::fold` ensures.
 #![expect(clippy::wildcard_enum_match_arm, reason = "a fold ignores the events of other subjects")]
 
-mod agent;
-mod bmc;
+pub(crate) mod agent;
+pub(crate) mod bmc;
 mod boot_settings;
 mod change;
 pub(crate) mod deployment;
 pub(crate) mod disks;
 mod erasure;
-mod faults;
+pub(crate) mod faults;
 mod firmware;
 mod history;
-mod hold;
+pub(crate) mod hold;
 mod identity;
 mod inheritance;
-mod network;
+pub(crate) mod network;
 mod parts;
-mod power;
-mod source_rights;
+pub(crate) mod power;
+pub(crate) mod source_rights;
 mod sparse;
 mod storage;
 mod stored;
 pub(crate) mod system;
 pub(crate) mod tenures;
-mod warnings;
+pub(crate) mod warnings;
 mod work;
 
 use std::sync::Arc;
 
 use crate::model::ids::{NodeId, NodeName};
-use crate::model::network::Attachment;
 use crate::model::node::{
     ConfigDrive, DriveSlot, Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState,
 };
-use crate::model::{EventHash, FeatureLevel, Timestamp};
+use crate::model::{EventHash, Timestamp};
 
 pub(crate) use self::agent::AgentBoot;
 pub use self::boot_settings::BootSettings;
 pub(crate) use self::change::NodeChange;
 pub use self::hold::Hold;
-pub(crate) use self::parts::{Parts, is_legacy};
-pub(crate) use self::storage::{DiskFacts, Storage, StorageRecord};
+pub(crate) use self::parts::Parts;
+pub(crate) use self::storage::Storage;
 pub use self::stored::StoredParts;
 pub(crate) use self::tenures::Tenures;
 pub(crate) use self::work::StepProgress;
@@ -102,12 +101,10 @@ impl NodeRecord {
         node: Arc<Node>,
         parts: Option<StoredParts>,
         progress: Option<StepProgress>,
-        level: FeatureLevel,
     ) -> Self {
         let mut record = Self { node, parts: None };
         if parts.is_some() || progress.is_some() {
-            record.parts =
-                Some(Arc::new(Parts::from_stored(parts.unwrap_or_default(), progress, level)));
+            record.parts = Some(Arc::new(Parts::from_stored(parts.unwrap_or_default(), progress)));
         }
         record
     }
@@ -116,64 +113,59 @@ impl NodeRecord {
         self.parts.as_deref().unwrap_or_else(|| Parts::empty())
     }
 
+    /// The private parts as a snapshot stores them.
+    #[must_use]
+    pub fn stored_parts(&self) -> StoredParts {
+        self.parts().to_stored()
+    }
+
     /// The other node that holds this node's machine.
     pub(crate) fn holder(&self) -> Option<NodeId> {
         self.parts().identity.duplicate.as_ref().map(|it| it.of)
     }
 
+    pub(crate) fn parts_mut(&mut self) -> &mut Parts {
+        Arc::make_mut(self.parts.get_or_insert_default())
+    }
+
     pub(crate) fn fold(&mut self, change: &NodeChange<'_>) {
+        self.fold_with(change, |parts, node| parts.fold(node, change));
+    }
+
+    /// Folds an event with the given folds of the subjects.
+    pub(crate) fn fold_with(
+        &mut self,
+        change: &NodeChange<'_>,
+        fold: impl FnOnce(&mut Parts, &mut Node),
+    ) {
         let mut parts = self.parts.take().map(Arc::unwrap_or_clone).unwrap_or_default();
-        parts.released_view.take();
         let node = Arc::make_mut(&mut self.node);
-        parts.fold(node, change);
+        fold(&mut parts, node);
         parts.network.shrink();
         node.version = change.record.sequence;
         node.updated_at = change.record.at;
-        // The members of earlier versions have no parts, and all members must have the same state.
-        if change.level >= FeatureLevel::BINDS_ORDERS && parts != *Parts::empty() {
+        if parts != *Parts::empty() {
             self.parts = Some(Arc::new(parts));
         }
     }
 
+    /// Frees parts that are all empty.
+    pub(crate) fn shrink(&mut self) {
+        self.parts.take_if(|parts| **parts == *Parts::empty());
+    }
+
     pub(crate) fn set_config_drive(&mut self, slot: DriveSlot, drive: ConfigDrive) {
         let parts = Arc::make_mut(self.parts.get_or_insert_default());
-        parts.released_view.take();
         parts.set_config_drive(Arc::make_mut(&mut self.node), slot, drive);
     }
 
     /// Holds the node after a restore, and marks what the machine may no longer have.
-    pub(crate) fn mark_restored(&mut self, level: FeatureLevel) {
+    pub(crate) fn mark_restored(&mut self) {
         let parts = Arc::make_mut(self.parts.get_or_insert_default());
-        parts.released_view.take();
         parts.hold = Some(Hold::after_restore(&self.node, parts.hold.as_ref()));
-        parts.storage_mut(level).mark_restored(&self.node);
+        parts.storage.mark_restored(&self.node);
         parts.erasure.mark_outdated();
         parts.network.is_stale = self.node.spec.network_backend().is_some();
-    }
-
-    /// Replaces the record of the levels below 8 by its conversion.
-    pub(crate) fn replace_legacy(
-        &mut self,
-        storage: Storage,
-        tenures: Tenures,
-        network: Attachment,
-    ) {
-        if self.parts.is_some() || storage != Storage::default() || !tenures.is_empty() {
-            let parts = Arc::make_mut(self.parts.get_or_insert_default());
-            parts.released_view.take();
-            parts.legacy = Default::default();
-            parts.tenancy = Default::default();
-            parts.current = storage;
-            parts.tenures = tenures;
-            parts.network = network.into();
-        }
-    }
-
-    /// Levels below 7 have not recorded the agent's last boot.
-    pub(crate) fn assume_agent_was_booted(&mut self) {
-        let parts = Arc::make_mut(self.parts.get_or_insert_default());
-        parts.released_view.take();
-        parts.agent.boot = Some(AgentBoot::MayBeSelected);
     }
 
     /// A copy for a conductor, which receives events without their hashes.
@@ -182,7 +174,6 @@ impl NodeRecord {
         let mut copy = self.clone();
         if let Some(parts) = copy.parts.as_mut().filter(|parts| parts.erasure.last.is_some()) {
             let parts = Arc::make_mut(parts);
-            parts.released_view.take();
             parts.erasure.last.iter_mut().for_each(|report| report.hash = EventHash::default());
         }
         copy

@@ -2,13 +2,11 @@
 
 use super::NodeChange;
 use crate::machine::Event;
-use crate::model::FeatureLevel;
 use crate::model::network::{Attachment, Move, NetworkUser, Placement};
-use crate::model::node::{Node, ProvisionState};
+use crate::model::node::ProvisionState;
 use crate::model::tenure::{Item, Transfer};
 
-pub(super) fn fold(attachment: &mut Attachment, node: &Node, change: &NodeChange<'_>) {
-    let isolates = change.level >= FeatureLevel::ISOLATES_TENANTS;
+pub(crate) fn fold(attachment: &mut Attachment, change: &NodeChange<'_>) {
     match change.event() {
         Event::NetworkMoveStarted { change } => {
             let is_stale = std::mem::take(&mut attachment.is_stale);
@@ -29,23 +27,12 @@ pub(super) fn fold(attachment: &mut Attachment, node: &Node, change: &NodeChange
             from: ProvisionState::Adopting,
             to: ProvisionState::Active,
             ..
-        } if isolates => {
+        } => {
             // An observed node is adopted without a move, and one from the backup must not resume.
             if attachment.is_stale && attachment.pending.is_some() {
                 attachment.failure = Some("the move is from a backup, and was not resumed".into());
             }
             attachment.is_stale = false;
-        }
-        // The VIFs that a tenant was handed stay that tenant's.
-        Event::NodeUpdated { spec, .. }
-            if change.level == FeatureLevel::ISOLATES_TENANTS
-                && (&spec.owner, &spec.lessee) != (&node.spec.owner, &node.spec.lessee) =>
-        {
-            for vif in &mut attachment.vifs {
-                if vif.project.is_empty() || vif.project == node.spec.owner {
-                    node.spec.tenant().clone_into(&mut vif.project);
-                }
-            }
         }
         Event::NodeHandedOver { transfers } => transfer(attachment, transfers),
         _ => {}

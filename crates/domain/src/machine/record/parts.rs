@@ -1,21 +1,22 @@
 //! The private parts of a node's record, and the order of their folds.
 
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock};
 
 use super::agent::Agent;
+use super::deployment::DeploymentParts;
+use super::disks::Disks;
 use super::erasure::Erasures;
 use super::firmware::FirmwareUpdates;
 use super::identity::Identity;
 use super::inheritance::Inheritance;
-use super::source_rights::{self, RightsById};
+use super::source_rights::RightsById;
 use super::sparse::Sparse;
 use super::tenures::{Tenures, deployments};
-use super::warnings::{self, Warnings};
+use super::warnings::Warnings;
 use super::work::Work;
-use super::{NodeChange, StepProgress, Storage, StorageRecord, bmc, faults, hold, network};
-use crate::machine::rules::tenancy::TenancyRecord;
-use crate::machine::{Event, Hold, StoredParts, legacy};
-use crate::model::FeatureLevel;
+use super::{NodeChange, StepProgress, Storage, hold};
+use super::{bmc, faults, network, source_rights, warnings};
+use crate::machine::{Event, Hold, StoredParts};
 use crate::model::ids::CommandId;
 use crate::model::network::Attachment;
 use crate::model::node::{ConfigDrive, Deployment, DriveSlot, Node, PlanKind, SeenBoot};
@@ -25,29 +26,19 @@ use crate::model::node::{ConfigDrive, Deployment, DriveSlot, Node, PlanKind, See
 pub(crate) struct Parts {
     pub(crate) identity: Identity,
     pub(crate) agent: Agent,
-    /// Of this and `legacy`, one is empty; see [`Self::storage`].
-    pub(crate) current: Storage,
-    pub(crate) legacy: Sparse<legacy::Storage>,
+    pub(crate) storage: Storage,
     pub(crate) inheritance: Inheritance,
     pub(crate) is_power_from_backup: bool,
     pub(crate) seen_boot: Option<SeenBoot>,
     pub(crate) firmware: FirmwareUpdates,
     pub(crate) network: Sparse<Attachment>,
-    /// Of this and `tenures`, one is empty; see [`Self::tenancy`].
-    pub(crate) tenancy: Sparse<legacy::Tenancy>,
+
     pub(crate) tenures: Tenures,
     pub(crate) source_rights: RightsById,
     pub(crate) erasure: Erasures,
     pub(crate) work: Work,
     pub(crate) hold: Option<Hold>,
     pub(crate) warnings: Warnings,
-    /// Built on demand for the released `State::facts`, which returns a reference.
-    pub(crate) released_view: OnceLock<Box<StoredParts>>,
-}
-
-/// Whether the rules of `machine::legacy` apply.
-pub(crate) fn is_legacy(level: FeatureLevel) -> bool {
-    level < FeatureLevel::COUNTS_DISKS
 }
 
 impl Parts {
@@ -56,29 +47,15 @@ impl Parts {
         &EMPTY
     }
 
-    /// The record of the disks and the system, by the rules of this level.
-    pub(crate) fn storage(&self, level: FeatureLevel) -> &dyn StorageRecord {
-        if is_legacy(level) { &*self.legacy } else { &self.current }
-    }
-
-    pub(super) fn storage_mut(&mut self, level: FeatureLevel) -> &mut dyn StorageRecord {
-        if is_legacy(level) { &mut *self.legacy } else { &mut self.current }
-    }
-
-    /// The record of the tenants, by the rules of this level.
-    pub(crate) fn tenancy(&self, level: FeatureLevel) -> &dyn TenancyRecord {
-        if is_legacy(level) { &*self.tenancy } else { &self.tenures }
-    }
-
     /// The deployments whose requests are recorded: the node's, the intact one, and the one from
     /// which a rebuild inherits.
-    pub(crate) fn requests(&self, node: &Node, level: FeatureLevel) -> [Option<CommandId>; 3] {
-        let intact = self.storage(level).intact(node).map(|it| it.deployment);
+    pub(crate) fn requests(&self, node: &Node) -> [Option<CommandId>; 3] {
+        let intact = self.storage.intact(node).map(|it| it.deployment);
         let earlier = self.inheritance.earlier.as_deref();
         [node.deployment.as_deref(), intact, earlier].map(|it| it.map(|it| it.id))
     }
 
-    /// A recorded deployment. Below feature level 8, that of the intact system is not found.
+    /// A recorded deployment.
     pub(crate) fn deployment<'a>(
         &'a self,
         node: &'a Node,
@@ -86,7 +63,7 @@ impl Parts {
     ) -> Option<&'a Deployment> {
         match slot {
             DriveSlot::Current => node.deployment.as_deref(),
-            DriveSlot::System => self.current.system.former_deployment(),
+            DriveSlot::System => self.storage.system.former_deployment(),
             DriveSlot::Earlier => self.inheritance.earlier.as_deref(),
         }
     }
@@ -99,7 +76,7 @@ impl Parts {
     ) {
         let deployment = match slot {
             DriveSlot::Current => node.deployment.as_deref_mut(),
-            DriveSlot::System => self.current.system.former_deployment_mut(),
+            DriveSlot::System => self.storage.system.former_deployment_mut(),
             DriveSlot::Earlier => self.inheritance.earlier.as_deref_mut(),
         };
         if let Some(deployment) = deployment {
@@ -108,11 +85,7 @@ impl Parts {
     }
 
     pub(super) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
-        if is_legacy(change.level) {
-            self.tenancy.fold(node, self.legacy.previous_deployment(), change);
-            return self.fold_subjects(node, change);
-        }
-        let previous = self.current.previous_deployment();
+        let previous = self.storage.previous_deployment();
         // A deployment that waits for a cleaning, or leaves another intact, has written nothing.
         let waits = node
             .plan
@@ -121,31 +94,38 @@ impl Parts {
         let written = deployments(node, previous).next().filter(|_| !waits);
         self.tenures.fold(node, change);
         self.fold_subjects(node, change);
-        let mut held = deployments(node, self.current.previous_deployment());
+        let mut held = deployments(node, self.storage.previous_deployment());
         self.tenures.finish(node, written.filter(|id| held.all(|it| it != *id)), change);
         // The label of a deployment arrives before the deployment.
         if !matches!(change.event(), Event::OperationStarted { .. }) {
-            self.tenures.forget(node, &self.requests(node, change.level));
+            self.tenures.forget(node, &self.requests(node));
         }
     }
 
     /// A subject that reads another one comes before it.
     fn fold_subjects(&mut self, node: &mut Node, change: &NodeChange<'_>) {
-        let storage: &mut dyn StorageRecord =
-            if is_legacy(change.level) { &mut *self.legacy } else { &mut self.current };
-        source_rights::fold(&mut self.source_rights, node, storage.previous_deployment(), change);
+        source_rights::fold(
+            &mut self.source_rights,
+            node,
+            self.storage.previous_deployment(),
+            change,
+        );
         self.firmware.fold(node, &self.work.step_notes, change);
         warnings::fold(&mut self.warnings, node, change);
-        let ended = storage.fold(node, self.hold.as_ref(), change);
-        self.inheritance.fold(node, ended, (&self.tenancy, &self.tenures), change);
+        let ended = self.storage.fold(node, self.hold.as_ref(), change);
+        self.inheritance.fold(node, ended, &self.tenures, change);
         self.agent.fold(node, self.hold.as_ref(), &mut self.warnings, change);
         faults::fold(node, change);
-        let has_remains = self.tenancy(change.level).has_remains(node);
-        bmc::fold(node, self.hold.as_ref(), has_remains, change);
+        bmc::fold(node, self.hold.as_ref(), self.tenures.has_remains(node), change);
         super::power::fold(&mut self.is_power_from_backup, change);
+        network::fold(&mut self.network, change);
+        self.fold_last_subjects(node, change);
+    }
+
+    /// The subjects that the others read, or that stand alone.
+    pub(crate) fn fold_last_subjects(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         super::boot_settings::fold_seen_boot(&mut self.seen_boot, change.event());
         self.identity.fold(node, change);
-        network::fold(&mut self.network, node, change);
         self.erasure.fold(change);
         hold::fold(&mut self.hold, change);
         self.work.fold(node, change);
@@ -171,22 +151,29 @@ impl Parts {
         let Self {
             identity: Identity { of_agent, duplicate, moved_to, system: bmc_system },
             agent: Agent { revoked_tokens, is_outdated, boot, kexec },
-            current,
-            legacy,
+            storage: Storage { disks, system, deployment },
             inheritance,
             is_power_from_backup,
             seen_boot,
             firmware: FirmwareUpdates { may_be_running, installed, digest, has_restarted },
             network,
-            tenancy,
             tenures,
             source_rights,
             erasure: Erasures { last, ordered_by },
             work: Work { progress: _, step_notes, inspected_at },
             hold,
             warnings,
-            released_view: _,
         } = self.clone();
+        let Disks {
+            protected,
+            await_confirmation,
+            survey,
+            missing,
+            is_erased,
+            root_volume,
+            previewed,
+        } = disks;
+        let DeploymentParts { root_disk, source_checksum, url_secrets } = deployment;
         StoredParts {
             agent_identity: of_agent,
             revoked_tokens,
@@ -202,7 +189,7 @@ impl Parts {
             has_restarted,
             inspected_at,
             network: network.into_inner(),
-            handover: tenancy.into_inner(),
+
             tenures,
             inheritance,
             duplicate,
@@ -213,23 +200,21 @@ impl Parts {
             agent_boot: boot,
             kexec,
             source_rights,
-            ..if current == Storage::default() {
-                legacy.into_inner().into()
-            } else {
-                current.into()
-            }
+            protected_disks: protected,
+            expects_disks: await_confirmation,
+            survey,
+            missing_disks: missing,
+            is_erased,
+            root_volume,
+            previewed_disks: previewed,
+            system,
+            root_disk,
+            source_checksum,
+            url_secrets,
         }
     }
 
-    pub(super) fn from_stored(
-        stored: StoredParts,
-        progress: Option<StepProgress>,
-        level: FeatureLevel,
-    ) -> Self {
-        let (current, legacy) = match is_legacy(level) {
-            true => (Storage::default(), stored.clone().into()),
-            false => (stored.clone().into(), legacy::Storage::default()),
-        };
+    pub(super) fn from_stored(stored: StoredParts, progress: Option<StepProgress>) -> Self {
         Self {
             identity: Identity {
                 of_agent: stored.agent_identity,
@@ -243,8 +228,23 @@ impl Parts {
                 boot: stored.agent_boot,
                 kexec: stored.kexec,
             },
-            current,
-            legacy: legacy.into(),
+            storage: Storage {
+                disks: Disks {
+                    protected: stored.protected_disks,
+                    await_confirmation: stored.expects_disks,
+                    survey: stored.survey,
+                    missing: stored.missing_disks,
+                    is_erased: stored.is_erased,
+                    root_volume: stored.root_volume,
+                    previewed: stored.previewed_disks,
+                },
+                system: stored.system,
+                deployment: DeploymentParts {
+                    root_disk: stored.root_disk,
+                    source_checksum: stored.source_checksum,
+                    url_secrets: stored.url_secrets,
+                },
+            },
             inheritance: stored.inheritance,
             is_power_from_backup: stored.is_power_from_backup,
             seen_boot: stored.seen_boot,
@@ -255,7 +255,7 @@ impl Parts {
                 has_restarted: stored.has_restarted,
             },
             network: stored.network.into(),
-            tenancy: stored.handover.into(),
+
             tenures: stored.tenures,
             source_rights: stored.source_rights,
             erasure: Erasures { last: stored.last_erasure, ordered_by: stored.cleaning_ordered_by },
@@ -266,7 +266,6 @@ impl Parts {
             },
             hold: stored.hold,
             warnings: stored.warnings,
-            released_view: OnceLock::new(),
         }
     }
 }

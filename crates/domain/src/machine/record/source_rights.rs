@@ -1,5 +1,4 @@
-//! The projects that have named the sources of the node's deployments and plan, from feature
-//! level 7.
+//! The projects that have named the sources of the node's deployments and plan.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +12,7 @@ use crate::model::tenure::{Item, Party};
 /// The key is the id of a deployment, or of a plan that has none.
 pub(crate) type RightsById = BTreeMap<CommandId, SourceRights>;
 
-pub(super) fn fold(
+pub(crate) fn fold(
     rights: &mut RightsById,
     node: &Node,
     previous: Option<&Deployment>,

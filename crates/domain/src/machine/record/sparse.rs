@@ -3,7 +3,6 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::LazyLock;
 
-use crate::machine::legacy;
 use crate::model::network::Attachment;
 
 /// A value that takes only a pointer's space while it is empty.
@@ -15,18 +14,12 @@ pub(crate) trait Empty: Default + PartialEq + 'static {
     fn empty() -> &'static Self;
 }
 
-macro_rules! empty {
-    ($($type:ty),+) => {$(
-        impl Empty for $type {
-            fn empty() -> &'static Self {
-                static EMPTY: LazyLock<$type> = LazyLock::new(Default::default);
-                &EMPTY
-            }
-        }
-    )+};
+impl Empty for Attachment {
+    fn empty() -> &'static Self {
+        static EMPTY: LazyLock<Attachment> = LazyLock::new(Attachment::default);
+        &EMPTY
+    }
 }
-
-empty!(legacy::Storage, legacy::Tenancy, Attachment);
 
 impl<T: Empty> Sparse<T> {
     /// Frees a value that mutable access has allocated and left empty.

@@ -4,80 +4,14 @@ use super::deployment::DeploymentParts;
 use super::disks::Disks;
 use super::system::{Origin, System};
 use super::{BootSettings, Hold, NodeChange};
+use crate::machine::Event;
 use crate::machine::rules::system::System as IntactSystem;
-use crate::machine::{Event, State};
-use crate::model::Invalid;
-use crate::model::disks::Hints;
 use crate::model::ids::CommandId;
 use crate::model::node::{Deployment, Disk, ImageChecksum, Node};
 use crate::model::order::{Part, Terms};
 use crate::model::survey::identity::{Recognized, recognize};
-use crate::model::survey::{Home, PreviewedDisks, Survey, Writer};
+use crate::model::survey::{Home, Writer};
 use crate::model::url_secrets::UrlSecrets;
-
-/// The part of a node's record that `machine::legacy` has in another form.
-pub(crate) trait StorageRecord {
-    /// Returns the previous deployment, if the event ends the way back to it.
-    fn fold(
-        &mut self,
-        node: &mut Node,
-        hold: Option<&Hold>,
-        change: &NodeChange<'_>,
-    ) -> Option<Box<Deployment>>;
-
-    fn mark_restored(&mut self, node: &Node);
-
-    fn disks(&self) -> DiskFacts<'_>;
-
-    fn intact<'a>(&'a self, node: &'a Node) -> Option<IntactSystem<'a>>;
-
-    /// The deployment that is being replaced or removed, until a step may have destroyed it.
-    fn previous_deployment(&self) -> Option<&Deployment>;
-
-    /// The previous deployment, if a return to it needs a boot.
-    fn stopped_deployment(&self) -> Option<&Deployment>;
-
-    /// Whether the node has left `active`, and its system is known to run as it did then.
-    fn is_untouched(&self) -> bool;
-
-    /// Whether the deployment comes from a backup, so that the machine may run another system.
-    fn is_from_backup(&self) -> bool;
-
-    fn boot_settings_to_restore(&self) -> Option<BootSettings>;
-
-    /// The digest that the checksum file listed for the node's deployment, or for the previous one.
-    fn source_checksum(&self, node: &Node, deployment: CommandId) -> Option<&ImageChecksum>;
-
-    fn own_source_checksum(&self) -> Option<&ImageChecksum>;
-
-    fn url_secrets(&self) -> &UrlSecrets;
-
-    /// The disk of the node's deployment.
-    fn chosen_disk(&self) -> Option<&Disk>;
-
-    /// The disk of the node's deployment, if a system was written to it.
-    fn written_disk(&self, state: &State, node: &Node) -> Option<Disk>;
-
-    /// The disk that a new deployment takes over from the one that the node has.
-    fn kept_disk(
-        &self,
-        state: &State,
-        node: &Node,
-        terms: &Terms,
-        new: &Deployment,
-    ) -> Result<Option<Disk>, Invalid>;
-}
-
-/// See [`Disks`].
-pub(crate) struct DiskFacts<'a> {
-    pub(crate) protected: &'a [(Hints, Disk)],
-    pub(crate) await_confirmation: bool,
-    /// `None` after a change of volumes.
-    pub(crate) survey: Option<&'a Survey>,
-    pub(crate) remaining_survey: Option<&'a Survey>,
-    pub(crate) missing: &'a [Disk],
-    pub(crate) previewed: Option<&'a PreviewedDisks>,
-}
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Storage {
@@ -86,8 +20,9 @@ pub(crate) struct Storage {
     pub(crate) deployment: DeploymentParts,
 }
 
-impl StorageRecord for Storage {
-    fn fold(
+impl Storage {
+    /// Returns the previous deployment, if the event ends the way back to it.
+    pub(crate) fn fold(
         &mut self,
         node: &mut Node,
         hold: Option<&Hold>,
@@ -108,24 +43,12 @@ impl StorageRecord for Storage {
         None
     }
 
-    fn mark_restored(&mut self, node: &Node) {
+    pub(crate) fn mark_restored(&mut self, node: &Node) {
         self.system = std::mem::take(&mut self.system).restored(node);
         self.disks.is_erased = false;
     }
 
-    fn disks(&self) -> DiskFacts<'_> {
-        let disks = &self.disks;
-        DiskFacts {
-            protected: &disks.protected,
-            await_confirmation: disks.await_confirmation,
-            survey: disks.valid_survey(),
-            remaining_survey: disks.survey.as_deref(),
-            missing: &disks.missing,
-            previewed: disks.previewed.as_deref(),
-        }
-    }
-
-    fn intact<'a>(&'a self, node: &'a Node) -> Option<IntactSystem<'a>> {
+    pub(crate) fn intact<'a>(&'a self, node: &'a Node) -> Option<IntactSystem<'a>> {
         let installed = self.system.installed()?;
         let deployment = match &installed.deployment {
             Origin::Own => node.deployment.as_deref()?,
@@ -138,62 +61,68 @@ impl StorageRecord for Storage {
         })
     }
 
-    fn previous_deployment(&self) -> Option<&Deployment> {
+    /// The deployment that is being replaced or removed, until a step may have destroyed it.
+    pub(crate) fn previous_deployment(&self) -> Option<&Deployment> {
         self.system.previous().map(|(deployment, _)| deployment)
     }
 
-    fn stopped_deployment(&self) -> Option<&Deployment> {
+    /// The previous deployment, if a return to it needs a boot.
+    pub(crate) fn stopped_deployment(&self) -> Option<&Deployment> {
         self.previous_deployment().filter(|_| self.system.is_stopped())
     }
 
-    fn is_untouched(&self) -> bool {
+    /// Whether the node has left `active`, and its system is known to run as it did then.
+    pub(crate) fn is_untouched(&self) -> bool {
         matches!(self.system.recorded(), System::Running(it) if it.boot_settings.is_some())
     }
 
-    fn is_from_backup(&self) -> bool {
+    /// Whether the deployment comes from a backup, so that the machine may run another system.
+    pub(crate) fn is_from_backup(&self) -> bool {
         matches!(self.system, System::Restored(_))
     }
 
-    fn boot_settings_to_restore(&self) -> Option<BootSettings> {
+    pub(crate) fn boot_settings_to_restore(&self) -> Option<BootSettings> {
         let System::Returning(installed) = self.system.recorded() else { return None };
         Some(installed.boot_settings.unwrap_or_default())
     }
 
-    fn source_checksum(&self, node: &Node, deployment: CommandId) -> Option<&ImageChecksum> {
+    /// The digest that the checksum file listed for the node's deployment, or for the previous one.
+    pub(crate) fn source_checksum(
+        &self,
+        node: &Node,
+        deployment: CommandId,
+    ) -> Option<&ImageChecksum> {
         if node.deployment.as_ref().is_some_and(|it| it.id == deployment) {
             return self.own_source_checksum();
         }
         self.system.previous().filter(|it| it.0.id == deployment)?.1
     }
 
-    fn own_source_checksum(&self) -> Option<&ImageChecksum> {
+    pub(crate) fn own_source_checksum(&self) -> Option<&ImageChecksum> {
         self.deployment.source_checksum.as_ref()
     }
 
-    fn url_secrets(&self) -> &UrlSecrets {
+    pub(crate) fn url_secrets(&self) -> &UrlSecrets {
         &self.deployment.url_secrets
     }
 
-    fn chosen_disk(&self) -> Option<&Disk> {
+    /// The disk of the node's deployment.
+    pub(crate) fn chosen_disk(&self) -> Option<&Disk> {
         self.deployment.root_disk.as_ref()
     }
 
-    fn written_disk(&self, _: &State, _: &Node) -> Option<Disk> {
+    /// The disk of the node's deployment, if a system was written to it.
+    pub(crate) fn written_disk(&self) -> Option<Disk> {
         let home = self.system.home()?.disk()?;
         let is_home =
             |it: &&Disk| recognize(home, &[], std::slice::from_ref(it)) == Recognized::At(0);
         self.chosen_disk().filter(is_home).cloned()
     }
 
-    fn kept_disk(
-        &self,
-        _: &State,
-        node: &Node,
-        terms: &Terms,
-        new: &Deployment,
-    ) -> Result<Option<Disk>, Invalid> {
+    /// The disk that a new deployment takes over from the one that the node has.
+    pub(crate) fn kept_disk(&self, node: &Node, terms: &Terms, new: &Deployment) -> Option<Disk> {
         let inherits = node.deployment.is_some() && terms.keeps(Part::RootDisk);
         let home = self.system.home().filter(|it| it.is_meant_by(&new.spec.root_device));
-        Ok(home.filter(|_| inherits).and_then(Home::disk).cloned())
+        home.filter(|_| inherits).and_then(Home::disk).cloned()
     }
 }

@@ -5,22 +5,18 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Storage;
 use super::agent::AgentBoot;
-use super::deployment::DeploymentParts;
-use super::disks::Disks;
 use super::inheritance::Inheritance;
 use super::source_rights::RightsById;
 use super::system::System;
 use super::tenures::Tenures;
 use crate::machine::Hold;
-use crate::machine::legacy::{self, Interruption, Previous, Replaced, Tenancy};
 use crate::model::disks::Hints;
 use crate::model::erasure::ChainedReport;
-use crate::model::ids::{CommandId, NodeId};
+use crate::model::ids::NodeId;
 use crate::model::kexec::KexecPhase;
 use crate::model::network::Attachment;
-use crate::model::node::{Deployment, Disk, Duplicate, ImageChecksum, SeenBoot, SystemIdentity};
+use crate::model::node::{Disk, Duplicate, ImageChecksum, SeenBoot, SystemIdentity};
 use crate::model::survey::{PreviewedDisks, RootVolume, Survey};
 use crate::model::url_secrets::UrlSecrets;
 use crate::model::{Timestamp, Topic};
@@ -29,7 +25,6 @@ use crate::model::{Timestamp, Topic};
 /// stored; add a new field at the end, and omit it while it is empty.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct StoredParts {
     /// The identity in the machine's firmware, which can differ from the one that its BMC reports.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -43,18 +38,12 @@ pub struct StoredParts {
     /// Set by a restore, until an operator releases the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
-    /// Whether the deployment comes from a backup, so that the machine may run another system.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) has_restored_deployment: bool,
     /// Whether the node's boot settings have changed since its idle agent was booted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_idle_agent_outdated: bool,
     /// The disk that the deployment writes to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) root_disk: Option<Disk>,
-    /// Whether a system was written to that disk, so that a rebuild must stay on it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) keeps_root_disk: bool,
     /// The protection entries that name a position, such as `/dev/sdb`, and the disk first seen
     /// there.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -62,9 +51,6 @@ pub struct StoredParts {
     /// The digest that the checksum file listed, for an image that the agent downloads itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_checksum: Option<ImageChecksum>,
-    /// The deployment that is being replaced or removed, until a step may have destroyed it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) previous: Option<Box<Previous>>,
     /// Whether the running order came with a preview's facts, and no agent has confirmed the disks.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub expects_disks: bool,
@@ -89,9 +75,6 @@ pub struct StoredParts {
     /// The settings of the node's switch ports, and its VIFs.
     #[serde(skip_serializing_if = "Attachment::is_empty")]
     pub network: Attachment,
-    /// The data from before the last change of lessee.
-    #[serde(skip_serializing_if = "Tenancy::is_empty")]
-    pub(super) handover: Tenancy,
     /// The secrets of the machine's URLs.
     #[serde(skip_serializing_if = "UrlSecrets::is_empty")]
     pub url_secrets: UrlSecrets,
@@ -101,24 +84,9 @@ pub struct StoredParts {
     /// The disks of earlier surveys that it lacks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) missing_disks: Vec<Disk>,
-    /// The disks that a change of volumes has not affected, until the next survey.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) unaffected_disks: Option<Arc<Survey>>,
     /// The fates to which the running order is held.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) previewed_disks: Option<Box<PreviewedDisks>>,
-    /// The system that a rebuild replaces, once `previous` is gone.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) replaced: Option<Replaced>,
-    /// The id of the last deployment that an adoption has described.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) adopted: Option<CommandId>,
-    /// The system of a failed adoption, after `manage` has removed the deployment.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) abandoned: Option<Box<Deployment>>,
-    /// The effects of plans on the deployed system since the node was last `active`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) interruption: Option<Interruption>,
     /// The deployment from which a rebuild inherits once the node no longer has it.
     #[serde(skip_serializing_if = "Inheritance::is_empty")]
     pub(super) inheritance: Inheritance,
@@ -137,7 +105,7 @@ pub struct StoredParts {
     /// The projects that have named the sources of the deployments and the plan.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) source_rights: RightsById,
-    /// The system on the machine, from feature level 8.
+    /// The system on the machine.
     #[serde(skip_serializing_if = "System::is_default")]
     pub(super) system: System,
     /// Whether no system has had the machine since its disks were last erased.
@@ -146,7 +114,7 @@ pub struct StoredParts {
     /// The controller volume with `is_root_volume`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) root_volume: Option<Box<RootVolume>>,
-    /// The labels of the node's items, from feature level 8.
+    /// The labels of the node's items.
     #[serde(skip_serializing_if = "Tenures::is_empty")]
     pub(super) tenures: Tenures,
     /// The path of the BMC's system, if the node names none.
@@ -164,74 +132,4 @@ pub struct StoredParts {
     /// The phase of the running deployment's kexec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) kexec: Option<KexecPhase>,
-}
-
-/// Converts a record to its stored fields and back. The pattern has no `..`, so a new field does
-/// not compile until it is stored.
-macro_rules! stored_as {
-    ($record:ty, [$($field:ident),*], $($shape:tt)*) => {
-        impl From<$record> for StoredParts {
-            fn from($($shape)*: $record) -> Self {
-                Self { $($field,)* ..Self::default() }
-            }
-        }
-
-        impl From<StoredParts> for $record {
-            fn from(StoredParts { $($field,)* .. }: StoredParts) -> Self {
-                $($shape)*
-            }
-        }
-    };
-}
-
-stored_as! {
-    Storage,
-    [
-        protected_disks, expects_disks, survey, missing_disks, previewed_disks, system, root_disk,
-        source_checksum, url_secrets, is_erased, root_volume
-    ],
-    Storage {
-        disks: Disks {
-            protected: protected_disks,
-            await_confirmation: expects_disks,
-            survey,
-            missing: missing_disks,
-            is_erased,
-            root_volume,
-            previewed: previewed_disks,
-        },
-        system,
-        deployment: DeploymentParts { root_disk, source_checksum, url_secrets },
-    }
-}
-
-stored_as! {
-    legacy::Storage,
-    [
-        protected_disks, expects_disks, survey, missing_disks, unaffected_disks, previewed_disks,
-        root_disk, keeps_root_disk, source_checksum, previous, has_restored_deployment, url_secrets,
-        replaced, adopted, abandoned, interruption
-    ],
-    legacy::Storage {
-        disks: legacy::Disks {
-            protected: protected_disks,
-            await_confirmation: expects_disks,
-            survey,
-            missing: missing_disks,
-            unaffected: unaffected_disks,
-            previewed: previewed_disks,
-        },
-        system: legacy::System {
-            root_disk,
-            keeps_root_disk,
-            source_checksum,
-            previous,
-            is_from_backup: has_restored_deployment,
-            url_secrets,
-            replaced,
-            adopted,
-            abandoned,
-        },
-        interruption,
-    }
 }

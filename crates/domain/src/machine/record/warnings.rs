@@ -9,7 +9,7 @@ use crate::model::node::{Node, ProvisionState, Step};
 
 pub(crate) type Warnings = BTreeMap<Topic, String>;
 
-pub(super) fn fold(warnings: &mut Warnings, node: &Node, change: &NodeChange<'_>) {
+pub(crate) fn fold(warnings: &mut Warnings, node: &Node, change: &NodeChange<'_>) {
     warnings.retain(|topic, _| !is_ended_by(*topic, node, change));
     if let Event::WarningChanged { topic, message } = change.event() {
         warnings.remove(topic);

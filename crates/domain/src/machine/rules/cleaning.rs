@@ -10,7 +10,7 @@ use crate::model::node::{
 };
 use crate::model::site::settings::{OFF, RUNBOOK, RUNBOOK_BY_CLASS, RUNBOOK_TRAITS};
 use crate::model::template::Template;
-use crate::model::{FeatureLevel, Invalid, Problem, Reason};
+use crate::model::{Invalid, Problem, Reason};
 
 const NODE_RUNBOOK: &str = "driver_info.cleaning_runbook";
 
@@ -24,8 +24,7 @@ impl State {
     /// A minimum level needs a full erasure. An invalid one fails the plan at its start.
     fn erases_all_data(&self, node: &Node) -> bool {
         node.spec.erase_devices
-            || (self.feature_level >= FeatureLevel::OBSERVES_RESULTS
-                && !self.erase_policy(node).is_ok_and(|it| it.minimum_level.is_none()))
+            || !self.erase_policy(node).is_ok_and(|it| it.minimum_level.is_none())
     }
 
     /// The reason why automated cleaning would not follow the node's erase level or runbook.
@@ -66,9 +65,7 @@ impl State {
 
     pub(crate) fn manual_cleaning_plan(&self, id: PlanId, steps: &[Step]) -> Plan {
         let mut plan = Plan::clean_manually(id, steps);
-        if self.feature_level >= FeatureLevel::ERASES_BEFORE_DELETION {
-            plan.erase_before_deletion(steps);
-        }
+        plan.erase_before_deletion(steps);
         plan
     }
 
@@ -84,22 +81,6 @@ impl State {
             Err(invalid) => invalid.to_string(),
         };
         Err(Problem { reason: Reason::CleaningRunbook, message })
-    }
-
-    /// Refuses the settings that the plans of a cluster below level 6 do not follow.
-    pub(crate) fn check_cleaning_level(&self, node: &Node, plan: &Plan) -> Result<(), Problem> {
-        let needs_level = self.runbook_setting(&node.spec).is_some()
-            || (self.erase_policy(node).is_ok_and(|it| it.minimum_level.is_some())
-                && !self.cleaning.overwrites(node.spec.erase_devices));
-        if plan.kind != PlanKind::Clean
-            || !needs_level
-            || self.feature_level >= FeatureLevel::OBSERVES_RESULTS
-        {
-            return Ok(());
-        }
-        let message =
-            "cleaning_runbook and erase_minimum_level need all members and conductors upgraded";
-        Err(Problem { reason: Reason::FeatureLevelTooLow, message: message.to_owned() })
     }
 
     /// The field by which an update would lower a node's erase level or replace its runbook.
@@ -132,9 +113,7 @@ impl State {
 
     /// The runbook of the node's automated cleaning, if a setting names one.
     pub(super) fn cleaning_runbook(&self, node: &Node) -> Result<Option<&Template>, Invalid> {
-        let setting = self
-            .runbook_setting(&node.spec)
-            .filter(|_| self.feature_level >= FeatureLevel::OBSERVES_RESULTS);
+        let setting = self.runbook_setting(&node.spec);
         let Some((key, name)) = setting else { return Ok(None) };
         let found = self.runbook(&name).filter(|Template { spec, .. }| {
             // A node's owner can set its key, and must not reach the runbooks of other projects.
@@ -175,7 +154,7 @@ pub(crate) fn is_cleaned(state: &State, node: &Node) -> bool {
         .iter()
         .all(|interface| *interface == DeployInterface::Noop);
     node.spec.automated_clean.unwrap_or_else(|| state.automated_clean())
-        && (!is_managed_externally || state.tenancy(node).is_cleaning_due())
+        && (!is_managed_externally || state.tenures(node).is_cleaning_due)
         && state.has_cleaning_steps(node)
 }
 

@@ -1,23 +1,20 @@
 //! A node's root disk and protected disks.
 
 use crate::machine::State;
+use crate::model::Invalid;
 use crate::model::disks::{Hints, has_operator};
 use crate::model::ids::NodeId;
 use crate::model::node::{DeploymentSpec, Disk, DiskPolicy, Node};
 use crate::model::survey::identity::{
     Recognized, describing_hints, id_hint, recognize, stable_hints,
 };
-use crate::model::survey::{
-    Home, Location, Place, PreviewedDisks, Replaced, RootVolume, Survey, Writer,
-};
-use crate::model::{FeatureLevel, Invalid};
+use crate::model::survey::{Home, Place, PreviewedDisks, Replaced, RootVolume, Survey, Writer};
 
 impl State {
     /// The disk of the node's deployment, once that is chosen.
     #[must_use]
     pub fn root_disk(&self, node: &Node) -> Option<Disk> {
-        let storage = self.storage(node.id);
-        storage.chosen_disk().cloned().or_else(|| storage.written_disk(self, node))
+        self.storage(node.id).chosen_disk().cloned()
     }
 
     /// The node with hints that select only its root disk, for whatever writes to the machine.
@@ -36,44 +33,40 @@ impl State {
         bound
     }
 
-    /// The last survey of the node's disks, from feature level 7.
+    /// The last survey of the node's disks.
     #[must_use]
     pub fn survey(&self, node: NodeId) -> Option<&Survey> {
-        self.storage(node).disks().survey
+        self.storage(node).disks.valid_survey()
     }
 
     /// The last survey, even if the volumes have changed since.
     #[must_use]
     pub fn remaining_survey(&self, node: NodeId) -> Option<&Survey> {
-        self.storage(node).disks().remaining_survey
+        self.storage(node).disks.survey.as_deref()
     }
 
     /// The disks of earlier surveys that the last one lacks.
     #[must_use]
     pub fn missing_disks(&self, node: NodeId) -> &[Disk] {
-        self.storage(node).disks().missing
+        &self.storage(node).disks.missing
     }
 
     /// The disks and arrays that agents have seen since the last inspection or cleaning.
     #[must_use]
     pub fn known_disks(&self, node: &Node) -> Vec<Disk> {
-        let Some(survey) = self.remaining_survey(node.id) else {
-            return [node.disks(), self.missing_disks(node.id)].concat();
-        };
-        let own = survey.disks.iter().filter(|it| it.location != Location::Bmc).map(|it| &it.disk);
-        own.chain(self.missing_disks(node.id)).cloned().collect()
+        self.storage(node.id).disks.known(node)
     }
 
     /// The fates to which the running order is held.
     #[must_use]
     pub fn previewed_disks(&self, node: NodeId) -> Option<&PreviewedDisks> {
-        self.storage(node).disks().previewed
+        self.storage(node).disks.previewed.as_deref()
     }
 
     /// The controller volume with `is_root_volume`.
     #[must_use]
     pub fn root_volume(&self, node: NodeId) -> Option<&RootVolume> {
-        self.parts(node).current.disks.root_volume.as_deref()
+        self.storage(node).disks.root_volume.as_deref()
     }
 
     /// The request with the node's hints. An installer needs the root volume as the hint `wwn`.
@@ -102,13 +95,13 @@ impl State {
     /// The disk of the system that was last put on the machine, until an erasure.
     #[must_use]
     pub fn home(&self, node: &Node) -> Option<Home> {
-        self.current_storage(node).system.home().cloned()
+        self.storage(node.id).system.home().cloned()
     }
 
     /// Whether the node's order replaces or removes a system.
     #[must_use]
     pub fn replaces_system(&self, node: &Node) -> bool {
-        self.current_storage(node).system.is_replaced()
+        self.storage(node.id).system.is_replaced()
     }
 
     /// The system that the node's deployment replaces.
@@ -125,7 +118,7 @@ impl State {
     /// The disk of the system that the node's deployment replaces, even once another is written.
     #[must_use]
     pub fn former_disk(&self, node: &Node) -> Option<Disk> {
-        self.current_storage(node).system.former_disk().cloned()
+        self.storage(node.id).system.former_disk().cloned()
     }
 
     /// The node's disk policy. An entry that names a position also describes the disk that was
@@ -136,14 +129,10 @@ impl State {
     pub fn disk_policy(&self, node: &Node) -> Result<DiskPolicy, Invalid> {
         let mut policy = DiskPolicy::of(&node.spec)?;
         for entry in std::mem::take(&mut policy.skip) {
-            let bound = self.storage(node.id).disks().protected.iter().filter(|it| it.0 == entry);
+            let bound = self.storage(node.id).disks.protected.iter().filter(|it| it.0 == entry);
             let describe = |(_, disk): &(Hints, Disk)| {
                 let mut hints = entry.clone();
-                if self.feature_level < FeatureLevel::SURVEYS_DISKS {
-                    hints.extend(disk.id_hint());
-                } else {
-                    hints.extend(describing_hints(disk, &self.known_disks(node)));
-                }
+                hints.extend(describing_hints(disk, &self.known_disks(node)));
                 hints
             };
             let bound: Vec<_> = bound.map(describe).collect();
@@ -157,7 +146,7 @@ impl State {
     /// The ids of the disks that are protected by their position.
     pub(crate) fn protected_ids(&self, node: &Node) -> Vec<(String, String)> {
         let known = self.known_disks(node);
-        let bound = self.storage(node.id).disks().protected.iter();
+        let bound = self.storage(node.id).disks.protected.iter();
         bound.filter_map(|(_, disk)| id_hint(disk, &known)).collect()
     }
 }

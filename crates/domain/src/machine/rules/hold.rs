@@ -1,15 +1,15 @@
-//! Reads the hold that a restore puts on every node.
+//! Reads a node's hold.
 
 use crate::machine::State;
 use crate::model::ids::NodeId;
 use crate::model::node::Node;
 
 /// The warning on a held node.
-pub const WARNING: &str = "is held since a restore; review `bessemer cluster holds`, then run \
-                           `bessemer cluster release`";
+pub const WARNING: &str = "is held since a restore or an upgrade; review `bessemer cluster holds`, \
+                           then run `bessemer cluster release`";
 
 impl State {
-    /// Whether the node has not been released since a restore.
+    /// Whether the node waits for an operator to release it.
     #[must_use]
     pub fn is_held(&self, node: NodeId) -> bool {
         self.hold(node).is_some()

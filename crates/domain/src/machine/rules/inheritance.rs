@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::machine::State;
+use crate::model::Invalid;
 use crate::model::node::{
     Deployment, DeploymentSpec, Node, PlanKind, PlannedStep, RequestedStep, Step, StepStatus,
 };
 use crate::model::order::{Part, Terms};
-use crate::model::{FeatureLevel, Invalid};
 
 fn steps_of_deployment(node: &Node) -> impl Iterator<Item = &PlannedStep> {
     node.plan.iter().filter(|plan| plan.kind == PlanKind::Deploy).flat_map(|plan| &plan.steps)
@@ -35,9 +35,6 @@ impl State {
     #[must_use]
     pub fn rebuild_basis<'a>(&'a self, node: &'a Node, uses_disks: bool) -> Option<&'a Deployment> {
         let own = node.deployment.as_deref()?;
-        if self.feature_level < FeatureLevel::RECORDS_SYSTEMS {
-            return Some(own);
-        }
         let earlier = self.parts(node.id).inheritance.earlier.as_deref();
         let intact = self.system(node).map(|it| it.deployment).or(earlier).unwrap_or(own);
         Some(earlier.filter(|_| uses_disks && !intact.spec.uses_disks()).unwrap_or(intact))
@@ -85,13 +82,10 @@ impl State {
             return Ok(request);
         };
         let named = request.deploy_steps.clone();
-        let mut spec = terms.inherit_from(self.feature_level, basis, request)?;
-        if self.feature_level >= FeatureLevel::RECORDS_SYSTEMS {
-            self.drop_destructive_steps(node, &mut spec, |step| named.contains(step));
-            if terms.keeps(Part::Partitions) && self.parts(node.id).inheritance.preserves_ephemeral
-            {
-                preserve_as_attempted(basis, &mut spec);
-            }
+        let mut spec = terms.inherit_from(basis, request)?;
+        self.drop_destructive_steps(node, &mut spec, |step| named.contains(step));
+        if terms.keeps(Part::Partitions) && self.parts(node.id).inheritance.preserves_ephemeral {
+            preserve_as_attempted(basis, &mut spec);
         }
         Ok(spec)
     }
@@ -100,9 +94,7 @@ impl State {
     #[must_use]
     pub fn repeated_request(&self, node: &Node) -> Option<DeploymentSpec> {
         let mut spec = node.deployment.as_ref()?.asked();
-        if self.feature_level >= FeatureLevel::RECORDS_SYSTEMS {
-            self.drop_destructive_steps(node, &mut spec, |_| false);
-        }
+        self.drop_destructive_steps(node, &mut spec, |_| false);
         Some(spec)
     }
 
@@ -127,7 +119,7 @@ impl State {
         };
         let stays = own.asked().root_device == basis.asked().root_device
             || !own.spec.uses_disks()
-            || self.storage(node.id).written_disk(self, node).is_some();
+            || self.storage(node.id).written_disk().is_some();
         if stays || !self.can_revert(node) || failed_step(node).is_some() {
             return Ok(());
         }

@@ -2,7 +2,6 @@
 
 use super::grants::is_in_template;
 use crate::machine::{CommandBody, Event, State, Subject};
-use crate::model::FeatureLevel;
 use crate::model::ids::NodeId;
 use crate::model::node::{DeploymentSpec, Node, Plan, PlanKind, Step, Verb};
 use crate::model::operation::{OperationKind, SourceRights};
@@ -58,10 +57,9 @@ fn has_same_sources(new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
 }
 
 impl CommandBody {
-    /// The command as a project gives it. From feature level 7, an order or an update then has
-    /// that project.
+    /// The command as a project gives it. An order or an update then has that project.
     #[must_use]
-    pub fn for_project(self, project: Option<&str>, level: FeatureLevel) -> Self {
+    pub fn for_project(self, project: Option<&str>) -> Self {
         let is_order = matches!(
             self.order(),
             Self::Provision { .. } | Self::ProvideAndDeploy { .. } | Self::StageImage { .. }
@@ -70,7 +68,7 @@ impl CommandBody {
             self.order(),
             Self::CreateNode { .. } | Self::UpdateNode { .. } | Self::HandOverNodes { .. }
         );
-        if !(is_order || is_update) || project.is_none() || level < FeatureLevel::ISOLATES_TENANTS {
+        if !(is_order || is_update) || project.is_none() {
             return self;
         }
         let (order, mut terms) = if let Self::WithTerms { order, terms } = self {

@@ -1,17 +1,14 @@
 //! The system that is on a node's machine. The provision state does not determine it: a node in
 //! `deploy failed` or `adopt failed` can have one that runs.
 
-use std::borrow::Cow;
-
-use crate::machine::record::{Storage, StorageRecord, is_legacy};
-use crate::machine::{BootSettings, State, legacy};
-use crate::model::Topic;
+use crate::machine::record::Storage;
+use crate::machine::{BootSettings, State};
 use crate::model::ids::NodeId;
-use crate::model::node::{Deployment, Node, Plan, ProvisionState};
+use crate::model::node::{Deployment, Disk, Node, Plan, ProvisionState};
+use crate::model::{Reason, Topic};
 
 /// A system that no step has begun to overwrite.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct System<'a> {
     /// The deployment that installed it, or the description that an adoption gave.
     pub deployment: &'a Deployment,
@@ -22,16 +19,8 @@ pub struct System<'a> {
 }
 
 impl State {
-    pub(crate) fn storage(&self, node: NodeId) -> &dyn StorageRecord {
-        self.parts(node).storage(self.feature_level)
-    }
-
-    /// The record in today's form, for conductors and previews during a rolling upgrade.
-    pub(crate) fn current_storage(&self, node: &Node) -> Cow<'_, Storage> {
-        match is_legacy(self.feature_level) {
-            true => Cow::Owned(legacy::convert(self, node)),
-            false => Cow::Borrowed(&self.parts(node.id).current),
-        }
+    pub(crate) fn storage(&self, node: NodeId) -> &Storage {
+        &self.parts(node).storage
     }
 
     /// The intact system on the node's machine, if one is known.
@@ -51,9 +40,17 @@ impl State {
     pub(crate) fn lost_system(&self, node: &Node) -> Option<String> {
         let warning = self.warnings(node.id).get(&Topic::SystemDisk).cloned();
         warning.or_else(|| {
-            let disk = legacy::lost_disk(self, node)?;
+            let disk = self.lost_disk(node)?;
             Some(format!("its disk {disk} is gone; rebuild the node, or reconnect it and `adopt`"))
         })
+    }
+
+    /// The system's disk, if a rebuild has failed for lack of it. Converted data has no warning.
+    fn lost_disk(&self, node: &Node) -> Option<&Disk> {
+        self.failure_reason(node.id).filter(|it| *it == Reason::RootDiskChanged.as_str())?;
+        let storage = self.storage(node.id);
+        let own = storage.system.home()?.disk()?.id_hint()?;
+        storage.disks.missing.iter().find(|it| it.id_hint().as_ref() == Some(&own))
     }
 
     /// Whether a rebuild or an undeployment has failed, and has left the previous system as it was.

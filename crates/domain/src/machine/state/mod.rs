@@ -33,7 +33,7 @@ use crate::model::rollout::{Rollout, Turns};
 use crate::model::site::Site;
 use crate::model::template::TemplateSpec;
 use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
-use crate::model::{EventHash, FeatureLevel, Refused, Revision, Timestamp};
+use crate::model::{EventHash, Refused, Revision, Timestamp};
 
 /// The newest event's revision and hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -53,13 +53,11 @@ pub struct Restored {
 }
 
 /// The cluster's replicated state. Cloning is cheap: maps are persistent and shared.
-///
-/// It has no default, because its feature level decides how its nodes are folded and decoded.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct State {
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) cluster_version: u64,
-    pub(crate) feature_level: FeatureLevel,
+    pub(crate) converted_at: Option<Revision>,
     pub(crate) cleaning: CleaningPolicy,
     pub(crate) restored: Option<Restored>,
     pub(crate) tip: Tip,
@@ -107,60 +105,11 @@ pub struct State {
 }
 
 impl State {
-    /// The state before the first event of a history. That event sets the feature level.
-    #[must_use]
-    pub fn initial() -> Self {
-        Self::empty(FeatureLevel(0))
-    }
-
-    /// A state without subjects, at this feature level.
-    #[must_use]
-    pub fn empty(feature_level: FeatureLevel) -> Self {
-        Self {
-            cluster_id: None,
-            cluster_version: 0,
-            feature_level,
-            cleaning: CleaningPolicy::default(),
-            restored: None,
-            tip: Tip::default(),
-            now: Timestamp::default(),
-            records: OrdMap::new(),
-            deleted_nodes: OrdMap::new(),
-            http_urls: OrdMap::new(),
-            automated_clean: None,
-            rollout_terms: OrdMap::new(),
-            rollout_turns: OrdMap::new(),
-            ports: Resources::default(),
-            portgroups: Resources::default(),
-            volume_targets: Resources::default(),
-            volume_connectors: Resources::default(),
-            chassis: Resources::default(),
-            conductors: OrdMap::new(),
-            forgotten_conductors: OrdMap::new(),
-            publishers: OrdMap::new(),
-            site: Arc::default(),
-            allocations: OrdMap::new(),
-            allocation_groups: OrdMap::new(),
-            allocation_expiries: OrdMap::new(),
-            deleted_allocations: OrdMap::new(),
-            forgotten_allocations: OrdMap::new(),
-            templates: Resources::default(),
-            inspection_rules: Resources::default(),
-            rollouts: OrdMap::new(),
-            forgotten_rollouts: OrdMap::new(),
-            operations: Operations::default(),
-            firmware: FirmwareStore::default(),
-            outcomes: Outcomes::default(),
-            outcomes_forgotten_upto: None,
-            indexes: Indexes::default(),
-        }
-    }
-
     /// Decodes a state from JSON. Unlike a direct serde call, this is compiled only once, not in
     /// each calling crate.
     ///
     /// # Errors
-    /// If the bytes are not a state that this version knows.
+    /// If the bytes are not a state of this feature level.
     pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(json)
     }
@@ -223,10 +172,10 @@ impl State {
         self.cluster_id
     }
 
-    /// The feature level in effect, which all members have announced support for.
+    /// The event with which an upgrade last converted the state.
     #[must_use]
-    pub const fn feature_level(&self) -> FeatureLevel {
-        self.feature_level
+    pub const fn converted_at(&self) -> Option<Revision> {
+        self.converted_at
     }
 
     /// The site's erase priorities.
@@ -259,7 +208,7 @@ impl State {
         Some(self.first_result(command_id, fingerprint)?.map_err(|it| it.rejection))
     }
 
-    /// [`Self::first_outcome`], with the cause of a refusal from feature level 8.
+    /// [`Self::first_outcome`], with the cause of a refusal .
     #[must_use]
     pub fn first_result(
         &self,

@@ -15,7 +15,7 @@ use crate::model::node::{
 };
 use crate::model::progress::Checkpoint;
 use crate::model::url_secrets::UrlSecrets;
-use crate::model::{FeatureLevel, Timestamp, Topic};
+use crate::model::{Timestamp, Topic};
 
 impl State {
     /// A node by id.
@@ -159,17 +159,15 @@ impl State {
         self.parts(node).agent.is_outdated
     }
 
-    /// From feature level 7, whether the machine may still run an agent that a plan has booted.
+    /// Whether the machine may still run an agent that a plan has booted.
     pub(crate) fn may_run_agent(&self, node: &Node) -> bool {
-        self.feature_level >= FeatureLevel::ISOLATES_TENANTS
-            && (node.machine.idle.is_some()
-                || self.parts(node.id).agent.boot == Some(AgentBoot::MayRun))
+        node.machine.idle.is_some() || self.parts(node.id).agent.boot == Some(AgentBoot::MayRun)
     }
 
     /// Whether the running order came with a preview, whose disks no agent has confirmed yet.
     #[must_use]
     pub fn expects_disks(&self, node: NodeId) -> bool {
-        self.storage(node).disks().await_confirmation
+        self.storage(node).disks.await_confirmation
     }
 
     /// The digest that the checksum file listed, for an image that the agent downloads itself.
@@ -215,7 +213,7 @@ impl State {
     }
 
     /// The checkpoints of the node's running step, the latest last. `None` if the step started
-    /// below feature level 6, so that its progress is unknown.
+    /// under version 0.1.0, so that its progress is unknown.
     #[must_use]
     pub fn checkpoints(&self, node: NodeId) -> Option<&[Checkpoint]> {
         match self.parts(node).work.progress.as_ref()? {
@@ -225,7 +223,7 @@ impl State {
     }
 
     /// The name of the reason for which the node's last plan failed. `None` if it did not, or
-    /// failed below feature level 6.
+    /// failed under version 0.1.0.
     #[must_use]
     pub fn failure_reason(&self, node: NodeId) -> Option<&str> {
         match self.parts(node).work.progress.as_ref()? {

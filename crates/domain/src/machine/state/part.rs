@@ -6,7 +6,7 @@ use crate::machine::resources::copy_entry;
 use crate::machine::{Event, EventRecord, State, Subject, Tip};
 use crate::model::ids::CommandId;
 use crate::model::node::Node;
-use crate::model::{EventHash, FeatureLevel, Invalid};
+use crate::model::{EventHash, Invalid};
 
 /// A [`Delta`](crate::queries::share::Delta) with its content.
 #[derive(Debug)]
@@ -31,10 +31,10 @@ pub struct Gap {
 }
 
 impl State {
-    /// A state with only these subjects. It has the feature level even without the cluster.
+    /// A state with only these subjects.
     #[must_use]
     pub fn part(&self, subjects: impl IntoIterator<Item = Subject>) -> Self {
-        let mut part = Self { tip: self.tip, now: self.now, ..Self::empty(self.feature_level) };
+        let mut part = Self { tip: self.tip, now: self.now, ..Self::default() };
         part.copy_all(self, subjects);
         part
     }
@@ -45,9 +45,7 @@ impl State {
         let Some((subject @ Subject::Node(id), _)) = events.first() else { return Err(no_order()) };
         let mut after = self.part([Subject::Cluster, subject.clone()]);
         // The cleaning that follows an undeployment can have a runbook.
-        if self.feature_level >= FeatureLevel::COMPARES_VALUES {
-            after.templates = self.templates.clone();
-        }
+        after.templates = self.templates.clone();
         for (_, event) in events.iter().filter(|(other, _)| other == subject) {
             after.seal("", CommandId::new(Uuid::nil()), subject.clone(), event.clone());
         }
@@ -65,7 +63,7 @@ impl State {
         mut observe: impl FnMut(&Self, &EventRecord),
     ) -> Result<(), Gap> {
         if !change.forgotten.is_empty() {
-            self.copy_all(&Self::empty(self.feature_level), change.forgotten.iter().cloned());
+            self.copy_all(&Self::default(), change.forgotten.iter().cloned());
         }
         for record in change.events {
             let version = self.version_of(&record.subject);
@@ -112,7 +110,7 @@ impl State {
             Subject::Cluster => {
                 self.cluster_id = source.cluster_id;
                 self.cluster_version = source.cluster_version;
-                self.feature_level = source.feature_level;
+                self.converted_at = source.converted_at;
                 self.cleaning = source.cleaning;
                 self.http_urls = source.http_urls.clone();
                 self.automated_clean = source.automated_clean;

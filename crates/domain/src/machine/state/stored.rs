@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::machine::indexes::Indexes;
@@ -29,15 +30,17 @@ use crate::model::rollout::{Rollout, Turns};
 use crate::model::site::Site;
 use crate::model::template::Template;
 use crate::model::volume::{VolumeConnector, VolumeTarget};
-use crate::model::{FeatureLevel, Timestamp};
+use crate::model::{FeatureLevel, Revision, Timestamp};
 
 /// The stored form. Fields added after the first version are omitted while they are empty.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     cluster_id: Option<ClusterId>,
     cluster_version: u64,
-    #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
+    #[serde(default)]
     feature_level: FeatureLevel,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    converted_at: Option<Revision>,
     #[serde(default, skip_serializing_if = "CleaningPolicy::is_default")]
     cleaning: CleaningPolicy,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -129,7 +132,7 @@ enum Facts {
 impl Facts {
     fn into_stored(self) -> StoredParts {
         match self {
-            Self::Live(record) => record.parts().to_stored(),
+            Self::Live(record) => record.stored_parts(),
             Self::Read(parts) => *parts,
         }
     }
@@ -138,7 +141,7 @@ impl Facts {
 impl Serialize for Facts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Live(record) => record.parts().to_stored().serialize(serializer),
+            Self::Live(record) => record.stored_parts().serialize(serializer),
             Self::Read(parts) => parts.serialize(serializer),
         }
     }
@@ -152,7 +155,19 @@ impl<'de> Deserialize<'de> for Facts {
 
 impl<'de> Deserialize<'de> for State {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Stored::deserialize(deserializer).map(Self::from)
+        let stored = Stored::deserialize(deserializer)?;
+        let (level, own) = (stored.feature_level, FeatureLevel::CURRENT);
+        if level != own {
+            return Err(D::Error::custom(format!("it has feature level {level}, and not {own}")));
+        }
+        Ok(stored.into())
+    }
+}
+
+impl State {
+    /// Decodes the fields that a snapshot of any level shares with today's, and returns its level.
+    pub(crate) fn decode_any(json: &[u8]) -> Result<(FeatureLevel, Self), serde_json::Error> {
+        serde_json::from_slice(json).map(|stored: Stored| (stored.feature_level, stored.into()))
     }
 }
 
@@ -163,7 +178,8 @@ impl From<State> for Stored {
         Self {
             cluster_id: state.cluster_id,
             cluster_version: state.cluster_version,
-            feature_level: state.feature_level,
+            feature_level: FeatureLevel::CURRENT,
+            converted_at: state.converted_at,
             cleaning: state.cleaning,
             restored: state.restored,
             tip: state.tip,
@@ -183,7 +199,7 @@ impl From<State> for Stored {
             facts: state
                 .records
                 .iter()
-                .filter(|(_, record)| record.parts().to_stored() != empty)
+                .filter(|(_, record)| record.stored_parts() != empty)
                 .map(|(id, record)| (*id, Facts::Live(record.clone())))
                 .collect(),
             ports: state.ports.known,
@@ -230,14 +246,13 @@ impl From<Stored> for State {
                     node,
                     stored.facts.remove(&id).map(Facts::into_stored),
                     progress,
-                    stored.feature_level,
                 ),
             )
         };
         let mut state = Self {
             cluster_id: stored.cluster_id,
             cluster_version: stored.cluster_version,
-            feature_level: stored.feature_level,
+            converted_at: stored.converted_at,
             cleaning: stored.cleaning,
             restored: stored.restored,
             tip: stored.tip,

@@ -19,7 +19,6 @@ const GROUP_BYTES_MAX: usize = 2 << 20;
 
 /// A request for several nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct GroupRequest {
     /// An id for each node that is wanted.
     pub allocations: Vec<AllocationId>,
@@ -35,7 +34,6 @@ pub struct GroupRequest {
 
 /// The requirements on a group's nodes, beyond those of Ironic's allocations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Placement {
     /// Each node must match.
     pub selector: Selector,
@@ -47,18 +45,11 @@ pub struct Placement {
     pub max_per_value: Option<u32>,
 }
 
-impl Placement {
-    /// Whether its selector or one of its keys is this field.
-    pub(crate) fn mentions(&self, field: Field) -> bool {
-        let key = Some(NodeKey::Field(field));
-        self.selector.mentions(field) || self.same == key || self.spread == key
-    }
-}
+impl Placement {}
 
 /// The group of an allocation, and the request that created it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Membership {
     /// The request's name, or else the id of its first allocation.
     pub group: String,
@@ -80,7 +71,6 @@ pub struct Membership {
 /// The time at which an allocation ends, unless it is renewed or its node is deployed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Expiry {
     /// The deadline.
     pub at: Timestamp,

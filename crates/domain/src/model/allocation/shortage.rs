@@ -11,7 +11,6 @@ pub(crate) const NO_NODE_FITS: &str = "no node fits: ";
 
 /// The first condition that left fewer nodes than a request needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Shortage {
     /// The condition's stable name, such as `traits`.
     pub condition: String,

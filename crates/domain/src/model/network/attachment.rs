@@ -15,7 +15,6 @@ use crate::model::port::MacAddress;
 /// The networks of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Attachment {
     /// The result of the last move, until a move to another network starts.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -37,7 +36,6 @@ pub struct Attachment {
 /// The settings of all of a node's ports on one network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Placement {
     /// The network.
     pub network: Network,
@@ -51,7 +49,6 @@ pub struct Placement {
 /// The VLANs on which a project's system has run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Usage {
     /// The project.
     pub project: String,
@@ -63,7 +60,6 @@ pub struct Usage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Binding {
     /// The switch service sets the VLANs of a switch port.
     Vlans {
@@ -95,7 +91,6 @@ pub enum Binding {
 /// A change of a node's ports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Move {
     /// The command that started it.
     pub id: CommandId,
@@ -117,13 +112,12 @@ pub struct Move {
 /// A setting to undo.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Reset {
     /// The setting.
     pub binding: Binding,
     /// Whether a finished move has applied it. Otherwise its switch port may not even exist.
     pub is_confirmed: bool,
-    /// From feature level 7, the user of the setting's network. Unset if no move has applied it.
+    /// The user of the setting's network. Unset if no move has applied it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<NetworkUser>,
 }
@@ -132,7 +126,6 @@ pub struct Reset {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum NetworkUser {
     /// A project's system. The name is empty for a node without an owner or lessee.
     Project(String),
@@ -144,7 +137,6 @@ pub enum NetworkUser {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Vif {
     /// The UUID of the Neutron port.
     pub id: String,

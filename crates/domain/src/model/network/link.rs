@@ -16,7 +16,6 @@ const TEXT_BYTES_MAX: usize = 255;
 /// A switch port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Link {
     /// The switch's MAC address or datapath id.
     pub switch_id: String,

@@ -21,7 +21,6 @@ pub use self::switchport::{Mode, SWITCHPORT, Switchport};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Network {
     /// For unused ports. It has no connectivity.
     Idle,
@@ -84,7 +83,6 @@ pub fn is_network_key(key: &str) -> bool {
 
 /// A network interface other than `noop`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Backend {
     /// `ironic-networking`: a JSON-RPC service sets VLANs.
     SwitchService,

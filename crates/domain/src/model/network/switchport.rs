@@ -43,7 +43,6 @@ enum SwitchportError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Mode {
     /// One untagged VLAN.
     Access,
@@ -68,7 +67,6 @@ impl Mode {
 /// The setting of a switch port. It serializes as Ironic's `extra.switchport`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Switchport {
     /// The mode.
     pub mode: Mode,

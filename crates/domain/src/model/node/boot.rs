@@ -53,7 +53,6 @@ impl FromStr for BootMode {
 /// The last boot whose mode an agent has reported. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct SeenBoot {
     /// The mode in which the agent ran.
     pub mode: BootMode,

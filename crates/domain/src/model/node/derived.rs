@@ -29,8 +29,7 @@ impl DeploymentSpec {
         }
     }
 
-    /// The request with root's keys and the installer's kernel written into it, as conductors below
-    /// feature level 8 need it.
+    /// The request with root's keys and the installer's kernel written into it, as the API shows it.
     #[must_use]
     pub fn with_derived_values(mut self) -> Self {
         self.bootc = self.effective_bootc();

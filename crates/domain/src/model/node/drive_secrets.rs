@@ -18,7 +18,6 @@ const SEALED_DOCUMENT: &str = "sealed";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum DriveSlot {
     /// The node's deployment.
     Current,
@@ -31,7 +30,6 @@ pub enum DriveSlot {
 /// The place of a recorded config drive. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum DriveHolder {
     /// A deployment of a node.
     Node(NodeId, DriveSlot),

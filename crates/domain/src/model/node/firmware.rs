@@ -31,7 +31,7 @@ pub struct Firmware {
     /// The firmware components.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub components: Vec<FirmwareComponent>,
-    /// The type and limits of each BIOS setting, with Ironic's keys. Recorded from feature level 5.
+    /// The type and limits of each BIOS setting, with Ironic's keys.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub bios_registry: JsonMap,
 }
@@ -107,16 +107,12 @@ struct Switch {
 struct NoArgs {}
 
 impl FirmwareStep {
-    /// The steps available at every feature level, as `interface.step`.
-    pub const NAMES: [&'static str; 4] = [
+    /// The steps, as `interface.step`.
+    pub const NAMES: [&'static str; 8] = [
         "bios.apply_configuration",
         "bios.factory_reset",
         "firmware.update",
         "management.set_secure_boot",
-    ];
-
-    /// The steps that need feature level 5.
-    pub const LATER_NAMES: [&'static str; 4] = [
         "management.clear_job_queue",
         "management.known_good_state",
         "management.reset_idrac",
@@ -126,7 +122,7 @@ impl FirmwareStep {
     /// Whether `name`, in the form `interface.step`, is a firmware step.
     #[must_use]
     pub fn is_name(name: &str) -> bool {
-        Self::NAMES.contains(&name) || Self::LATER_NAMES.contains(&name)
+        Self::NAMES.contains(&name)
     }
 
     /// Parses a requested step; `None` if it is not a firmware step.

@@ -8,7 +8,6 @@ use crate::model::Invalid;
 
 /// The version and checksum that an operator expects of a firmware image.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct FirmwareExpectation {
     /// The version that the component has after the update.
     pub version: Option<String>,
@@ -40,11 +39,7 @@ impl FirmwareExpectation {
     }
 }
 
-impl RequestedStep {
-    pub(crate) fn has_expectation(&self) -> bool {
-        self.step == "firmware.update" && !split_expectations(self).is_ok_and(|it| it.0 == *self)
-    }
-}
+impl RequestedStep {}
 
 /// Splits a step into a copy without `version` and `checksum`, and the values of those keys.
 pub(super) fn split_expectations(

@@ -5,7 +5,6 @@ use super::NodeSpec;
 /// A hardware type. Nodes and conductors store the name, which may belong to a type that only a
 /// later version knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum HardwareType {
     /// A Redfish BMC.
     Redfish,

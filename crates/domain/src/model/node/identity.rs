@@ -150,7 +150,6 @@ pub fn differs(recorded: &SystemIdentity, seen: &SystemIdentity) -> bool {
 
 /// The result of comparing a report with the recorded identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Likeness {
     /// A value agrees and none contradicts, or nothing is recorded.
     Same,

@@ -55,7 +55,7 @@ pub enum InstallSource {
     LiveImage {
         /// URL of the image.
         url: String,
-        /// Its SHA-256, which the installer checks. From feature level 6, also an MD5, a SHA-512
+        /// Its SHA-256, which the installer checks. Also an MD5, a SHA-512
         /// or the URL of a checksum file, from which the conductor derives it; or empty.
         sha256: String,
     },
@@ -179,8 +179,8 @@ impl Installation {
         self.source.installer(&self.boot)
     }
 
-    /// The kernel and ramdisk, unless they are the install tree's own. Below feature level 8, those
-    /// are stored as if the request had named them.
+    /// The kernel and ramdisk, unless they are the install tree's own. Versions up to 0.3.0
+    /// stored those as if the request had named them.
     pub(crate) fn foreign_installer(&self) -> [String; 2] {
         let own = [TREE_KERNEL, TREE_RAMDISK].map(|path| self.source.file(path));
         [&self.boot.kernel, &self.boot.ramdisk]
@@ -196,14 +196,8 @@ impl Installation {
         }
     }
 
-    /// Whether released conductors below feature level 6 would misread it.
-    pub(super) fn needs_level_6(&self) -> bool {
-        (matches!(self.source, InstallSource::LiveImage { .. }) && self.source.sha256().is_none())
-            || matches!(&self.ks_template, Some(KsTemplate::Url(url)) if url.starts_with("file://"))
-    }
-
     /// Rejects a node with several disks if neither a hint nor a custom template selects one: the
-    /// conductor's template would use them all. `decide` calls this below feature level 8.
+    /// conductor's template would use them all.
     pub(crate) fn check_disks(
         &self,
         root_device: &BTreeMap<String, String>,
@@ -319,8 +313,7 @@ impl KsTemplate {
     }
 }
 
-/// The kickstart name of the disk that the hints select; `None` if there are no hints. `decide`
-/// calls this below feature level 8.
+/// The kickstart name of the disk that the hints select; `None` if there are no hints.
 ///
 /// # Errors
 /// [`Invalid`] if an installer cannot apply the hints: it identifies a disk only by a name.

@@ -25,7 +25,7 @@ pub struct Inventory {
     pub system_product: String,
     /// Serial number.
     pub system_serial: String,
-    /// Further details. Recorded from feature level 5.
+    /// Further details.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub details: Option<Box<InventoryDetails>>,
 }

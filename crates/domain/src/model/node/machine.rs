@@ -45,7 +45,6 @@ pub struct Machine {
 /// The mark of a node whose machine another node holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Duplicate {
     /// The node that holds the machine.
     pub of: NodeId,

@@ -14,7 +14,7 @@ mod disk_hint;
 mod disk_policy;
 mod drive_secrets;
 mod failure;
-mod feature_level;
+
 mod firmware;
 mod firmware_expectation;
 mod hardware_type;
@@ -51,7 +51,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{AllocationId, ConductorId, Incarnation, NodeId, NodeName};
-use crate::model::{FeatureLevel, Invalid, Revision, Timestamp};
+use crate::model::{Invalid, Revision, Timestamp};
 
 pub(crate) use bmc_target::BmcTarget;
 pub use boot::{BootMode, BootRequest, ImageBoot, SKIP_BOOT_CHECK, SeenBoot, capabilities};
@@ -330,34 +330,13 @@ impl Node {
     /// # Errors
     /// [`Invalid`] with the field's path, relative to the deployment.
     pub fn check_deployment(&self, spec: &DeploymentSpec) -> Result<(), Invalid> {
-        self.check_deployment_at(FeatureLevel::SUPPORTED, spec)
+        spec.on(&self.spec)?.check()?;
+        self.check_fit(spec)
     }
 
-    /// Like [`Self::check_deployment`], by the rules of the given feature level.
-    pub(crate) fn check_deployment_at(
-        &self,
-        level: FeatureLevel,
-        spec: &DeploymentSpec,
-    ) -> Result<(), Invalid> {
-        spec.on(&self.spec)?.check_at(level)?;
-        self.check_fit(level, spec)
-    }
-
-    /// Checks that an otherwise valid deployment fits this node's boot interface and disks.
-    pub(crate) fn check_fit(
-        &self,
-        level: FeatureLevel,
-        spec: &DeploymentSpec,
-    ) -> Result<(), Invalid> {
-        let spec = spec.on(&self.spec)?;
-        if level < FeatureLevel::EXTENDS_DEPLOYMENTS {
-            spec.check_bootable_before_level_5(self.spec.boot_interface())?;
-        }
-        spec.check_bootable_by(self.spec.boot_interface())?;
-        match spec.installation.as_ref().filter(|_| level < FeatureLevel::PLANS_INSTALLATIONS) {
-            Some(it) => it.check_disks(&spec.root_device, self.inventory.as_deref()),
-            None => Ok(()),
-        }
+    /// Checks that an otherwise valid deployment fits this node's boot interface.
+    pub(crate) fn check_fit(&self, spec: &DeploymentSpec) -> Result<(), Invalid> {
+        spec.on(&self.spec)?.check_bootable_by(self.spec.boot_interface())
     }
 
     /// The node's `network_data`, for its config drive.

@@ -225,14 +225,6 @@ impl RaidConfig {
             Ok(_) | Err(_) => JsonMap::new(),
         }
     }
-
-    /// Checks that it is a software RAID configuration that can be built.
-    ///
-    /// # Errors
-    /// The reason, worded to follow the field's name in a message.
-    pub fn check_software(&self) -> Result<(), String> {
-        self.layout(RaidKind::Software).map(drop).map_err(|it| it.to_string())
-    }
 }
 
 #[cfg(test)]
@@ -283,6 +275,6 @@ mod tests {
         let disk = json!({"size_gb": "MAX", "raid_level": "1", "physical_disks": ["0", "1"]});
         let config = read(json!({"logical_disks": [disk]})).unwrap().unwrap();
         assert_eq!(config.to_json()["logical_disks"][0], disk);
-        assert!(config.check_software().is_err());
+        assert!(config.layout(RaidKind::Software).is_err());
     }
 }

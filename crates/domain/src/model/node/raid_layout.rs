@@ -40,7 +40,6 @@ const KEYS: [&str; 10] = [
 
 /// A document that is invalid, or cannot be built. The text follows the name of its field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RaidError {
     /// There is no list, or it is empty.
     #[error("needs logical_disks: a list with at least one entry")]
@@ -61,7 +60,6 @@ pub enum RaidError {
 
 /// The builder of a layout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RaidKind {
     /// The agent, with the kernel's arrays.
     Software,
@@ -71,7 +69,6 @@ pub enum RaidKind {
 
 /// The arrays or volumes that a document asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RaidLayout {
     /// `logical_disks`, in their order.
     pub entries: Vec<RaidEntry>,
@@ -81,7 +78,6 @@ pub struct RaidLayout {
 
 /// An entry of `logical_disks`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct RaidEntry {
     /// `None` for all the space.
     pub size_gib: Option<u32>,

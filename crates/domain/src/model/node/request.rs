@@ -3,16 +3,16 @@
 
 use super::image::refuse_password;
 use super::{
-    BootInterface, BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, ImageChecksum,
-    ImageDownloadSource, ImageSpec, KernelAndRamdisk, NodeSpec, kickstart_disk,
+    BootInterface, BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, ImageDownloadSource,
+    ImageSpec, KernelAndRamdisk, NodeSpec,
 };
-use crate::model::{FeatureLevel, Invalid};
+use crate::model::Invalid;
 
 const FILE_SCHEME: &str = "file://";
 
 impl DeploymentSpec {
     /// The value of `boot_timeout_seconds` that stands for the default: 30 minutes, or more if the
-    /// time for a boot is longer. Stored deployments and released clients give it that meaning.
+    /// time for a boot is longer. Stored deployments and clients give it that meaning.
     pub const DEFAULT_BOOT_TIMEOUT_SECONDS: u32 = 1800;
 
     /// The value of `boot_timeout_seconds` for a timeout that a user has chosen, or for the default.
@@ -32,14 +32,7 @@ impl DeploymentSpec {
     /// [`Invalid`] if the deploy interface does not support the request, the agent cannot download
     /// the image from the requested download source, or the config drive is too large.
     pub fn check(&self) -> Result<(), Invalid> {
-        self.check_at(FeatureLevel::SUPPORTED)
-    }
-
-    /// Like [`Self::check`], by the rules of the given feature level. Rejections are stored, so the
-    /// order of the checks is fixed.
-    pub(crate) fn check_at(&self, level: FeatureLevel) -> Result<(), Invalid> {
         self.check_content()?;
-        self.check_installer_hints(level)?;
         self.check_boot_timeout()?;
         self.check_steps(self.detected_interface())?;
         self.config_drive.as_ref().map_or(Ok(()), ConfigDrive::check)
@@ -60,33 +53,6 @@ impl DeploymentSpec {
         } else {
             refuse("is not between 1 and 86400")
         }
-    }
-
-    /// Whether the request uses something that members below feature level 5 do not know or accept.
-    pub(crate) fn is_extended(&self) -> bool {
-        let has_checksum_file = self
-            .image
-            .as_ref()
-            .is_some_and(|image| matches!(image.checksum, Some(ImageChecksum::File { .. })));
-        let is_direct = self.detected_interface() == DeployInterface::Direct;
-        self.image.as_ref().is_some_and(ImageSpec::is_in_glance)
-            || self.deploy_steps.iter().any(super::RequestedStep::is_extended)
-            || self.boot_iso.as_deref().is_some_and(is_on_share)
-            || (is_direct
-                && self.image_download_source == ImageDownloadSource::Http
-                && has_checksum_file)
-            || self.config_drive.as_ref().is_some_and(|drive| !drive.files.is_empty())
-            || self.bootc.as_ref().is_some_and(|options| options.filesystem.is_some())
-            || self.boots_local_file()
-            || self.boot_timeout_seconds.is_some()
-            || self.deploy_interface == DeployInterface::Fake
-            || (self.network_boot.is_some() && self.config_drive.is_some())
-    }
-
-    pub(crate) fn needs_level_6(&self) -> bool {
-        self.deploy_steps.iter().any(super::RequestedStep::has_expectation)
-            || self.installation.as_ref().is_some_and(super::Installation::needs_level_6)
-            || (self.deploy_interface == DeployInterface::Ansible && self.partitions.is_some())
     }
 
     /// Whether a `ramdisk` deployment boots a file:// URL, which a conductor has to serve.
@@ -246,29 +212,6 @@ impl DeploymentSpec {
             }
             _ => Ok(()),
         }
-    }
-
-    /// The stricter rule by which commands were decided below feature level 5.
-    pub(super) fn check_bootable_before_level_5(&self, boot: BootInterface) -> Result<(), Invalid> {
-        match (&self.boot_iso, &self.network_boot) {
-            (Some(iso), _) if !boot.is_virtual_media() => {
-                needs_interface("boot_iso", iso, "`redfish-virtual-media`", boot)
-            }
-            (_, Some(asked)) if boot != BootInterface::Ipxe => {
-                needs_interface("kernel", &asked.kernel, "`ipxe`", boot)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Below feature level 8, an installer gets the text of a hint, so that must be a disk's name.
-    fn check_installer_hints(&self, level: FeatureLevel) -> Result<(), Invalid> {
-        if self.deploy_interface != DeployInterface::Anaconda
-            || level >= FeatureLevel::PLANS_INSTALLATIONS
-        {
-            return Ok(());
-        }
-        kickstart_disk(&self.root_device).map(drop)
     }
 
     /// Rejects the fields that only `ramdisk` uses.

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::step::own_steps;
 use super::{DeployInterface, DeploymentSpec, FirmwareStep, Step};
+use crate::model::Invalid;
 use crate::model::json::JsonMap;
-use crate::model::{FeatureLevel, Invalid};
 
 /// Maximum number of steps in one request.
 pub const REQUESTED_STEPS_MAX: usize = 64;
@@ -114,11 +114,6 @@ impl RequestedStep {
             None => LIMIT_DEFAULT_SECONDS,
         };
         Duration::from_secs(self.limit_seconds.unwrap_or(default))
-    }
-
-    /// Whether members below feature level 5 do not know it.
-    pub(crate) fn is_extended(&self) -> bool {
-        FirmwareStep::LATER_NAMES.contains(&self.step.as_str())
     }
 
     /// The step's interface, and its name within that interface.
@@ -282,20 +277,6 @@ impl DeploymentSpec {
         };
         interface == DeployInterface::CustomAgent
             && !self.added_steps(own_steps(interface)).any(is_plugin)
-    }
-
-    /// Below feature level 5, a plan cannot take steps from the agent, so the request must name one
-    /// that writes the disk.
-    ///
-    /// # Errors
-    /// [`Invalid`] with the field's path, relative to the request.
-    pub(crate) fn check_writes(&self, level: FeatureLevel) -> Result<(), Invalid> {
-        if level >= FeatureLevel::EXTENDS_DEPLOYMENTS || !self.runs_agent_steps() {
-            return Ok(());
-        }
-        let reason =
-            "is required with deploy_interface `custom-agent`, for nothing else writes the disk";
-        Err(Invalid::new("deploy_steps", "", reason))
     }
 }
 

@@ -205,12 +205,6 @@ impl Step {
             )
     }
 
-    /// Whether members below feature level 5 do not know it.
-    pub(crate) fn is_extended(&self) -> bool {
-        matches!(self, Self::DeleteVolumes | Self::CreateVolumes | Self::InspectOutOfBand)
-            || self.asked().is_some_and(RequestedStep::is_extended)
-    }
-
     /// The clean step with this name, with or without its interface prefix.
     ///
     /// # Errors

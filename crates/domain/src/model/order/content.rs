@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::FeatureLevel;
 use crate::model::node::{
     Architecture, DeploymentSpec, ImageChecksum, Node, PinnedContainer, ResolvedImage, StepResult,
 };
@@ -13,7 +12,6 @@ use crate::model::node::{
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Content {
     /// The prepared image under the empty key or, for a tag in a registry, one for each `cpu_arch`.
     pub(crate) images: BTreeMap<String, ResolvedImage>,
@@ -23,13 +21,9 @@ pub struct Content {
     pub checksum: Option<ImageChecksum>,
 }
 
-fn variant<'a>(level: FeatureLevel, node: &'a Node, spec: &DeploymentSpec) -> &'a str {
+fn variant<'a>(node: &'a Node, spec: &DeploymentSpec) -> &'a str {
     let is_in_registry = spec.image.as_ref().is_some_and(|it| it.source.starts_with("oci://"));
-    let architecture = if level >= FeatureLevel::PINS_ARCHITECTURES {
-        Some(node.image_architecture()).filter(|it| !it.is_empty())
-    } else {
-        node.spec.properties.get("cpu_arch").and_then(|it| it.as_str())
-    };
+    let architecture = Some(node.image_architecture()).filter(|it| !it.is_empty());
     if is_in_registry { architecture.unwrap_or("unset") } else { "" }
 }
 
@@ -62,28 +56,22 @@ impl Content {
         }
     }
 
-    pub(crate) fn image_for(
-        &self,
-        level: FeatureLevel,
-        node: &Node,
-        spec: &DeploymentSpec,
-    ) -> Option<&ResolvedImage> {
-        let variant = variant(level, node, spec);
+    pub(crate) fn image_for(&self, node: &Node, spec: &DeploymentSpec) -> Option<&ResolvedImage> {
+        let variant = variant(node, spec);
         self.images.get("").or_else(|| self.images.get(variant)).or_else(|| {
             // An architecture has several names.
-            let own = Architecture::named(variant)
-                .filter(|_| level >= FeatureLevel::PINS_ARCHITECTURES)?;
+            let own = Architecture::named(variant)?;
             self.images.iter().find(|it| Architecture::named(it.0) == Some(own)).map(|it| it.1)
         })
     }
 
     /// Adds what a step has resolved. Returns false if other content is known already.
-    pub(crate) fn learn(&mut self, level: FeatureLevel, node: &Node, result: &StepResult) -> bool {
+    pub(crate) fn learn(&mut self, node: &Node, result: &StepResult) -> bool {
         if let (StepResult::Image(image), Some(deployment)) = (result, &node.deployment) {
-            if let Some(known) = self.image_for(level, node, &deployment.spec) {
+            if let Some(known) = self.image_for(node, &deployment.spec) {
                 return known.has_same_content(image);
             }
-            self.images.insert(variant(level, node, &deployment.spec).to_owned(), image.clone());
+            self.images.insert(variant(node, &deployment.spec).to_owned(), image.clone());
         } else if let StepResult::Pinned(container) = result {
             return self.container.get_or_insert_with(|| container.clone()) == container;
         }

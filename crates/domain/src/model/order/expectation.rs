@@ -13,7 +13,6 @@ use crate::model::survey::PreviewedDisks;
 /// `decide` compares the inputs of the preview and none of its conclusions, so a later version can
 /// correct or reword the preview. The image and the power target are part of the command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Expectation {
     /// The facts that the caller saw. They are recorded for audits, and not compared.
     pub(crate) facts: String,
@@ -59,7 +58,6 @@ pub(crate) struct ExpectedDisks {
 /// The work to which a previewed order is held while it runs. This is stored format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct PreviewedWork {
     /// The steps that can write or have arguments: each name, with a digest of what the step reads.
     pub steps: Vec<String>,

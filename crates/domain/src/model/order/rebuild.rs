@@ -1,17 +1,16 @@
 //! What a rebuild keeps of the deployment that it replaces.
 //!
 //! [`Terms::kept`] decides it for every field. The result is merged into the request in two
-//! phases: [`Terms::complete`] before the request is checked, and [`Terms::inherit`] after.
-//! `decide` calls the second, so a change to it needs a feature level.
+//! phases: [`Terms::complete`] before the request is checked, and `inherit_from` after.
 
 use std::collections::BTreeMap;
 
 use super::{ImageRequest, Part, PartitionRequest, SourceRequest, Terms};
+use crate::model::Invalid;
 use crate::model::node::{
-    BootcOptions, ConfigDrive, DeployInterface, Deployment, DeploymentSpec, ImageType, Node,
+    BootcOptions, ConfigDrive, DeployInterface, Deployment, DeploymentSpec, ImageType,
     PartitionLayout, RequestedStep,
 };
-use crate::model::{FeatureLevel, Invalid};
 
 /// The values of the previous deployment that the terms do not reset.
 struct Kept {
@@ -121,28 +120,16 @@ impl Terms {
         new
     }
 
-    /// Completes a checked request with the rest of what it keeps of the node's deployment.
-    /// Idempotent.
-    ///
-    /// # Errors
-    /// [`Invalid`] if the config drives cannot be merged.
-    pub fn inherit(&self, node: &Node, new: DeploymentSpec) -> Result<DeploymentSpec, Invalid> {
-        match &node.deployment {
-            Some(previous) => self.inherit_from(FeatureLevel::SUPPORTED, previous, new),
-            None => Ok(new),
-        }
-    }
-
     pub(crate) fn inherit_from(
         &self,
-        level: FeatureLevel,
+
         previous: &Deployment,
         mut new: DeploymentSpec,
     ) -> Result<DeploymentSpec, Invalid> {
         let mut old = self.kept(previous);
         // New SSH keys replace those of root.
         let has_keys = new.config_drive.as_ref().is_some_and(|it| !it.ssh_keys().is_empty());
-        if has_keys && level >= FeatureLevel::STORES_REQUESTS {
+        if has_keys {
             old.bootc.iter_mut().for_each(|it| it.authorized_keys.clear());
         }
         let interface = new.detected().deploy_interface;

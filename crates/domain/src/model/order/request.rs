@@ -8,7 +8,6 @@ use crate::model::node::{
 /// The fields of a request that are only valid together, so that a rebuild must complete them
 /// before they are checked. Empty text and zero are absent values.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct SourceRequest {
     /// The image, or what an installer installs.
     pub image: Option<ImageRequest>,
@@ -32,7 +31,6 @@ pub struct SourceRequest {
 
 /// An image as a request names it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct ImageRequest {
     /// A URL, or the name or id of an image.
     pub source: String,
@@ -50,7 +48,6 @@ pub struct ImageRequest {
 
 /// An installer's options as a request gives them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct InstallerRequest {
     /// The URL of the installer's second stage.
     pub stage2: String,
@@ -60,7 +57,6 @@ pub struct InstallerRequest {
 
 /// Partition sizes as a request gives them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct PartitionRequest {
     /// The size of the root partition, in GiB.
     pub root_gb: u32,

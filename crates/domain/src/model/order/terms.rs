@@ -15,7 +15,6 @@ use crate::model::{Details, Invalid};
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Terms {
     /// The parts of the previous deployment that a rebuild does not keep.
     pub reset: BTreeSet<Part>,
@@ -23,18 +22,18 @@ pub struct Terms {
     pub replaces: Option<CommandId>,
     /// The bytes to deploy, as far as they are known.
     pub content: Content,
-    /// The facts of a preview, which must still hold.
+    /// The facts of a preview as the caller gives them, until the member has confirmed them.
     pub expected: Option<String>,
-    /// From feature level 7, the values that `decide` compares instead of `expected`.
+    /// The values of the confirmed preview, which `decide` compares.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub expectation: Option<Expectation>,
-    /// From feature level 7, the reason for which the member could not confirm the preview. Such an
+    /// The reason for which the member could not confirm the preview. Such an
     /// order still goes to the log, so that a retry gets the outcome of the first attempt.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub preview_refusal: Option<Invalid>,
-    /// From feature level 8, the cause of that refusal.
+    /// The cause of that refusal.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub preview_details: Option<Box<Details>>,
@@ -44,35 +43,35 @@ pub struct Terms {
     /// Whether an allocation may get only a node that its owner owns or leases.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub own_nodes_only: bool,
-    /// From feature level 7, the allocation that the node must have. A rollout skips the nodes that
+    /// The allocation that the node must have. A rollout skips the nodes that
     /// fail this condition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allocation: Option<AllocationCondition>,
-    /// From feature level 7, the caller's project. The order's sources are fetched with its rights.
+    /// The caller's project. The order's sources are fetched with its rights.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub project: Option<String>,
-    /// From feature level 8, the labels of a deployment that the member has completed from older
+    /// The labels of a deployment that the member has completed from older
     /// parts. Empty if it has inherited nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub labels: Option<InheritedLabels>,
-    /// From feature level 8, whether an update only seals its values again, and so is no write.
+    /// Whether an update only seals its values again, and so is no write.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(test, schemars(skip))]
     pub keeps_labels: bool,
-    /// From feature level 8, whether the lease of a new or updated node ends with its deployment.
+    /// Whether the lease of a new or updated node ends with its deployment.
     /// False in an order to deploy that is not made from `instance_info`, and so starts no lease.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub automatic_lessee: Option<bool>,
-    /// From feature level 8, whether the config drive gets the `network_data` of each node.
+    /// Whether the config drive gets the `network_data` of each node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub node_network_data: bool,
-    /// From feature level 8, whether the deployed system is started by kexec where it can be.
+    /// Whether the deployed system is started by kexec where it can be.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub kexec: bool,
-    /// From feature level 8, the options of a new rollout. Its schedule records them.
+    /// The options of a new rollout. Its schedule records them.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub rollout: Option<Box<RolloutOptions>>,
@@ -82,7 +81,6 @@ pub struct Terms {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum AllocationCondition {
     /// The node has no allocation.
     Unallocated,
@@ -94,7 +92,6 @@ pub enum AllocationCondition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Part {
     /// The disk, and the root device hints of the request.
     RootDisk,

@@ -18,11 +18,10 @@ use crate::model::template::TemplateSpec;
 /// The most limits, and the most runbooks, of one rollout.
 const ITEMS_MAX: usize = 32;
 
-/// The options of a rollout from feature level 8.
+/// The options of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RolloutOptions {
     /// Copies of the runbooks to run in place of a deployment. A node runs the first that suits it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -38,7 +37,6 @@ pub struct RolloutOptions {
 /// A limit for each value of a key, such as one machine in each rack.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct KeyLimit {
     /// The key. The nodes that lack it count as having the same value.
     pub key: NodeKey,
@@ -95,7 +93,6 @@ fn check_runbook(runbook: &TemplateSpec) -> Result<(), Invalid> {
 /// A rollout's options, and the group of each node as it was when the rollout began.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Schedule {
     /// The request.
     pub options: RolloutOptions,
@@ -108,7 +105,6 @@ pub struct Schedule {
 /// Nodes that the rollout treats alike.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Group {
     /// The position of their runbook, if the rollout has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -145,7 +141,6 @@ impl Schedule {
 
 /// The progress of a rollout that has a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Turns {
     /// The schedule.
     pub schedule: Arc<Schedule>,

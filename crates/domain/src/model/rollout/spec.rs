@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::Invalid;
 use crate::model::ids::NodeName;
 use crate::model::node::{
     DeployInterface, DeploymentSpec, ImageDownloadSource, Node, Verb, check_boot_url,
 };
-use crate::model::{FeatureLevel, Invalid};
 
 /// The maximum number of machines in one rollout.
 pub const NODES_MAX: usize = 10_000;
@@ -118,16 +118,11 @@ impl RolloutSpec {
     /// # Errors
     /// [`Invalid`] with the field's path from `spec`.
     pub fn check(&self) -> Result<(), Invalid> {
-        self.check_at(FeatureLevel::SUPPORTED)
-    }
-
-    /// Like [`Self::check`], by the rules of the given feature level.
-    pub(crate) fn check_at(&self, level: FeatureLevel) -> Result<(), Invalid> {
         if ![Verb::Deploy, Verb::Rebuild].contains(&self.verb) {
             return Err(Invalid::new("verb", self.verb.as_str(), "is neither deploy nor rebuild"));
         }
         self.check_limits()?;
-        self.deployment.check_at(level).map_err(|invalid| invalid.under("deployment"))
+        self.deployment.check().map_err(|invalid| invalid.under("deployment"))
     }
 
     pub(crate) fn check_limits(&self) -> Result<(), Invalid> {

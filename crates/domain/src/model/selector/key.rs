@@ -16,7 +16,6 @@ const EXTRA: &str = "extra.";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum NodeKey {
     /// A field that every node has, though it may be empty.
     Field(Field),
@@ -29,7 +28,6 @@ macro_rules! fields {
         /// A field of a node that selectors can test.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
         #[cfg_attr(test, derive(schemars::JsonSchema))]
-        #[non_exhaustive]
         pub enum Field {
             $(#[doc = concat!("`", $name, "`.")] #[serde(rename = $name)] $variant,)+
         }

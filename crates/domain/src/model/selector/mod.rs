@@ -16,7 +16,6 @@ pub use self::key::{Field, NodeKey};
 /// Requirements that must all hold. Without any, it matches every node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-#[non_exhaustive]
 pub struct Selector {
     /// The requirements, in the caller's order.
     pub requirements: Vec<Requirement>,
@@ -24,7 +23,6 @@ pub struct Selector {
 
 /// A condition on one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Requirement {
     pub key: NodeKey,
     /// The node must have one of these values. If there are none, it must have any value.

@@ -12,7 +12,6 @@ macro_rules! changes {
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         #[cfg_attr(test, derive(schemars::JsonSchema))]
         #[serde(tag = "kind", rename_all = "snake_case")]
-        #[non_exhaustive]
         pub enum SiteChange {
             $(#[$doc] $variant {
                 /// The entry's key.

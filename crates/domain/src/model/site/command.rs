@@ -11,7 +11,6 @@ use crate::model::{Refused, Timestamp};
 /// A change of the site. `members` are the ids of the Raft members, which the state does not hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum SiteCommand {
     /// Sets settings, or with `None` resets them.
     Set { values: BTreeMap<String, Option<String>> },
@@ -47,31 +46,17 @@ pub enum SiteCommand {
     EvictImage { image: String, missed: BTreeSet<String> },
     /// Reports that a cache no longer has to evict an image.
     FinishEviction { image: String, cache: String },
-    /// From feature level 7, gives hosts new addresses.
+    /// Gives hosts new addresses.
     MoveHosts { addresses: Vec<(u64, IpAddr)> },
-    /// From feature level 7, starts a host's planned reboot, or with `None` ends it.
+    /// Starts a host's planned reboot, or with `None` ends it.
     SetReboot { id: u64, reboot: Option<Reboot> },
-    /// From feature level 7, adds a join token and records its issuer.
+    /// Adds a join token and records its issuer.
     IssueJoinTokenAs { sha256: String, expires_at: Timestamp, issuer: Issuer },
-    /// From feature level 7, removes a join token.
+    /// Removes a join token.
     RevokeJoinToken { sha256: String },
 }
 
-impl SiteCommand {
-    pub(crate) fn needs_level_7(&self) -> bool {
-        matches!(
-            self,
-            Self::IssueJoinTokenAs { .. }
-                | Self::RevokeJoinToken { .. }
-                | Self::MoveHosts { .. }
-                | Self::SetReboot { .. }
-        ) || matches!(self, Self::IssueToken { grant, .. } if grant.role == "auditor")
-    }
-
-    pub(crate) fn needs_level_8(&self) -> bool {
-        matches!(self, Self::Rotate { credential, .. } if *credential > Credential::NatsLogin)
-    }
-}
+impl SiteCommand {}
 
 impl Site {
     /// Whether the command would be accepted and change something.

@@ -10,7 +10,6 @@ static NO_FILE: BTreeMap<String, String> = BTreeMap::new();
 
 /// The site's settings as they apply to one process.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Configuration<'a> {
     site: &'a Site,
     file: &'a BTreeMap<String, String>,

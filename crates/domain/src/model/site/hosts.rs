@@ -27,7 +27,6 @@ pub mod ports {
 /// A host that runs a member, a conductor and an image cache.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Host {
     /// The IP address.
     pub address: IpAddr,
@@ -37,7 +36,7 @@ pub struct Host {
     pub services: BTreeSet<Service>,
     /// Whether it has had a still valid `admin` certificate of version 0.1.0, which names no host.
     pub is_upgraded: bool,
-    /// From feature level 7, the reboot for which it is prepared.
+    /// The reboot for which it is prepared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reboot: Option<Reboot>,
 }
@@ -45,7 +44,6 @@ pub struct Host {
 /// A planned reboot. It ends when the host's conductor has started again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Reboot {
     /// The start of the preparation.
     pub since: Timestamp,
@@ -59,7 +57,6 @@ pub struct Reboot {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum HostState {
     /// It has an id, and has not started yet.
     Joining,
@@ -77,7 +74,6 @@ pub enum HostState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Service {
     /// A NATS server.
     Nats,
@@ -88,13 +84,12 @@ pub enum Service {
 /// A token with which one host can join.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct JoinToken {
     /// The expiry time.
     pub expires_at: Timestamp,
     /// The host that has used it, and may retry with it until it starts.
     pub used_by: Option<u64>,
-    /// From feature level 7, the admin who has issued it.
+    /// The admin who has issued it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<Issuer>,
 }
@@ -102,7 +97,6 @@ pub struct JoinToken {
 /// The admin who has issued a join token.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Issuer {
     /// The admin's name.
     pub name: String,
@@ -115,7 +109,6 @@ pub struct Issuer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Credential {
     /// The certificate authority.
     Authority,
@@ -125,7 +118,7 @@ pub enum Credential {
     SealingKey,
     /// The login of an external NATS server.
     NatsLogin,
-    /// The proxy's URL with its login. This and the following need feature level 8.
+    /// The proxy's URL with its login.
     ProxyLogin,
     /// The secret key for images in an object store.
     S3Secret,
@@ -141,7 +134,6 @@ pub enum Credential {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Phase {
     /// Hosts accept the new credential, and still use the old one.
     Staged,
@@ -154,7 +146,6 @@ pub enum Phase {
 /// The replacement of a credential. Hosts fetch the new value from each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Rotation {
     /// Identifies the new value.
     pub id: String,

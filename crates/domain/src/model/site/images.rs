@@ -10,7 +10,6 @@ use crate::model::Timestamp;
 /// The image that a name refers to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ImageName {
     /// The image's id.
     pub image: String,

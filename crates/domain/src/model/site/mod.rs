@@ -31,7 +31,6 @@ pub use self::tokens::{Grant, Token};
 /// The site's data in the ledger. It holds no key or password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Site {
     /// The settings that are not at their default, by key.
     pub settings: BTreeMap<String, Setting>,
@@ -45,7 +44,7 @@ pub struct Site {
     pub join_tokens: BTreeMap<String, JoinToken>,
     /// The latest rotation of each credential.
     pub rotations: BTreeMap<Credential, Rotation>,
-    /// From feature level 7, the id of the authority's last complete rotation before a restore,
+    /// The id of the authority's last complete rotation before a restore,
     /// which clears `rotations`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earlier_authority_rotation: Option<String>,

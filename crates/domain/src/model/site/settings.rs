@@ -20,7 +20,6 @@ use std::marker::PhantomData;
 /// A recorded setting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Setting {
     /// The value, as text.
     pub value: String,
@@ -32,7 +31,6 @@ pub struct Setting {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Source {
     /// A command. The value overrides all configuration files.
     Command,
@@ -44,7 +42,6 @@ pub enum Source {
 
 /// The description of a setting.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Definition {
     /// The key, which is the same in a member's file.
     pub key: &'static str,
@@ -57,7 +54,6 @@ pub struct Definition {
 
 /// The key of a setting whose values have the type `T`.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Key<T> {
     /// The key in commands, files and the log.
     pub name: &'static str,
@@ -290,48 +286,6 @@ settings! {
     /// The provider's CA certificates (PEM), in place of the system's.
     OIDC_CA<String>: "oidc.ca" = OFF, Kind::HeldByHosts;
 }
-
-/// The settings that services below feature level 7 would ignore.
-pub const NEEDING_LEVEL_7: [&str; 10] = [
-    OBSERVE_ONLY.name,
-    EXCLUDE_CRITICAL.name,
-    BOOT_SECONDS.name,
-    TRANSFER_TIMEOUT.name,
-    RECORD_CONSOLES.name,
-    DAMP_FLAPPING.name,
-    NATS_LIMIT.name,
-    BACKUP_COMPRESS.name,
-    BACKUP_S3_URL.name,
-    BACKUP_S3_REGION.name,
-];
-
-/// The settings that services below feature level 8 would ignore.
-pub const NEEDING_LEVEL_8: [&str; 24] = [
-    FIRMWARE_INTERVAL.name,
-    BASELINES.name,
-    PROJECT_HARDWARE.name,
-    RESERVED_SLOTS.name,
-    AUTOMATIC_LESSEE.name,
-    SEAL_CONFIG_DRIVES.name,
-    BACKUP_S3_CREDENTIALS.name,
-    FAST_TRACK.name,
-    PROXY.name,
-    NO_PROXY.name,
-    S3_ENDPOINT.name,
-    S3_REGION.name,
-    S3_BUCKET_IN_HOST.name,
-    S3_KEY_ID.name,
-    S3_SECRET.name,
-    OIDC_ISSUER.name,
-    OIDC_AUDIENCE.name,
-    OIDC_ROLES.name,
-    OIDC_SCOPES.name,
-    OIDC_GROUPS_CLAIM.name,
-    OIDC_NAME_CLAIM.name,
-    OIDC_PROJECT_CLAIM.name,
-    OIDC_CLIENT_SECRET.name,
-    OIDC_CA.name,
-];
 
 /// The settings that bound a host's storage. A new site gets them, and `doctor` recommends them to
 /// an older one.

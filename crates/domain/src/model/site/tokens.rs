@@ -13,11 +13,10 @@ const ID_DIGITS_MIN: usize = 8;
 /// The holder of a token and their rights.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Grant {
     /// The holder's name.
     pub name: String,
-    /// `admin`, `operator`, `reader` or, from feature level 7, `auditor`.
+    /// `admin`, `operator`, `reader` or `auditor`.
     pub role: String,
     /// The project to which the token is limited.
     pub project: Option<String>,
@@ -28,7 +27,6 @@ pub struct Grant {
 /// An access token.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Token {
     /// Its holder and rights.
     pub grant: Grant,

@@ -14,7 +14,6 @@ const HAS_LEFT: &str = "it has left the machine unerased";
 
 /// The additions to an agent's erase report.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Account {
     /// The entries for media that are in the machine. One that has failed fails the step.
     pub present: Vec<Medium>,

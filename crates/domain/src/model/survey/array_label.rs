@@ -12,7 +12,6 @@ const MARKER: &str = "be55e3e2";
 
 /// The label of an array.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ArrayLabel {
     /// The `N` of `/dev/mdN`, in every boot of the agent.
     pub number: u32,

@@ -15,7 +15,6 @@ const MISSING_MAX: usize = 128;
 
 /// A machine's disks, as earlier boots have shown them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct KnownDisks {
     /// The last survey.
     pub survey: Survey,
@@ -27,7 +26,6 @@ pub struct KnownDisks {
 
 /// The work for which a survey is taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Purpose {
     /// An inspection, which accepts the machine as it is.
     Inspection,
@@ -169,7 +167,6 @@ impl KnownDisks {
 
 /// The disks that a machine lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct Shortfall {
     /// The number of missing disks, compared with earlier boots or `properties.expected_disks`.
     pub count: usize,

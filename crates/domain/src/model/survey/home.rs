@@ -10,7 +10,6 @@ use crate::model::node::{Disk, DiskPolicy};
 
 /// The disk of the system that was last put on a machine. The names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Home {
     /// The disk.
     pub place: Place,
@@ -22,7 +21,6 @@ pub struct Home {
 /// The system's disk, as far as it is known. The names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Place {
     /// The disk, as the boot that wrote it described it.
     Disk(Disk),
@@ -33,7 +31,6 @@ pub enum Place {
 /// The program that has put a system on a machine. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Writer {
     /// Bessemer's agent.
     Agent,

@@ -27,7 +27,6 @@ const PLACEHOLDERS: [&str; 11] = [
 
 /// The result of a search for a disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Recognized {
     /// The index of the disk.
     At(usize),
@@ -196,24 +195,6 @@ pub fn pair(earlier: &[Disk], now: &[Disk]) -> Vec<Option<usize>> {
 pub fn missing(earlier: &[Disk], now: &[Disk]) -> Vec<Disk> {
     let pairs = earlier.iter().zip(pair(earlier, now));
     pairs.filter(|(_, index)| index.is_none()).map(|(disk, _)| disk.clone()).collect()
-}
-
-/// The disks that `disk` may be, in the listing of the other one of BMC and agent: that with its
-/// id, or else all of its size. An item of 0.3.0; [`super::join`] also follows volumes.
-#[must_use]
-pub fn counterparts(disk: &Disk, others: &[Disk]) -> Vec<usize> {
-    let indexes = 0..others.len();
-    let by_id = |index: &usize| has_same_own_id(disk, &[], &others[*index], others);
-    let by_size = |index: &usize| has_similar_size(&others[*index], disk);
-    indexes.clone().find(by_id).map_or_else(|| indexes.filter(by_size).collect(), |it| vec![it])
-}
-
-/// Whether an id of the two agrees. `None` if they have none of the same kind and form. An item of
-/// 0.3.0.
-#[must_use]
-pub fn have_same_id(one: &Disk, other: &Disk) -> Option<bool> {
-    let mut values = IDS.iter().filter_map(|id| id(one).zip(id(other)));
-    values.find(|(one, other)| one.len() == other.len()).map(|(one, other)| one == other)
 }
 
 /// Whether the sizes differ by no more than a BMC's rounding.

@@ -18,7 +18,7 @@ pub mod identity;
 mod plan;
 mod previewed;
 pub mod protection;
-mod released;
+mod replaced;
 mod root;
 mod root_refusal;
 mod root_volume;
@@ -35,7 +35,7 @@ pub use self::hints::Selector;
 pub use self::home::{Home, Place, Writer};
 pub use self::plan::{Assignment, DiskPlan, DiskRules, Fate, Work, plan};
 pub use self::previewed::{PreviewedDisks, ShownDisk};
-pub use self::released::{Replaced, account_for};
+pub use self::replaced::Replaced;
 pub(crate) use self::root::lasting;
 pub use self::root::{Relocation, RootRequest};
 pub use self::root_volume::RootVolume;
@@ -46,7 +46,6 @@ use crate::model::node::{Disk, Inventory};
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Survey {
     /// The origin of the list.
     pub source: Source,
@@ -76,7 +75,6 @@ const fn is_zero(count: &usize) -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "SurveySource"))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Source {
     /// An agent has examined every medium.
     Agent,
@@ -93,7 +91,6 @@ pub enum Source {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct SurveyedDisk {
     /// The name, size and ids.
     pub disk: Disk,
@@ -121,7 +118,6 @@ pub struct SurveyedDisk {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Bus {
     /// Another bus, or an unknown one.
     #[default]
@@ -152,7 +148,6 @@ pub enum Bus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DiskLocation"))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Location {
     /// In or on the machine.
     #[default]
@@ -167,7 +162,6 @@ pub enum Location {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DiskAccess"))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Access {
     /// Writable, as far as the kernel knows.
     #[default]
@@ -186,7 +180,6 @@ pub enum Access {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DiskAlias"))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Alias {
     /// The device, or a link to it.
     pub name: String,
@@ -200,7 +193,6 @@ pub struct Alias {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "DiskContents"))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Contents {
     /// `gpt` or `mbr`, or empty.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -232,7 +224,6 @@ pub struct Contents {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ArrayId {
     /// Empty for a controller's volume.
     pub uuid: String,

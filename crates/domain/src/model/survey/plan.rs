@@ -14,7 +14,6 @@ use crate::model::{Problem, Reason};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Fate {
     /// The disk gets the system.
     Written,
@@ -55,7 +54,6 @@ impl Fate {
 
 /// The node's settings that decide which disks may be changed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct DiskRules {
     /// The protected disks.
     pub policy: DiskPolicy,
@@ -71,7 +69,6 @@ pub struct DiskRules {
 
 /// The changes that an order or a task makes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct Work {
     /// The choice of the disk for a system, if one is written.
     pub root: Option<RootRequest>,
@@ -96,7 +93,6 @@ impl Work {
 /// The fate of one medium.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Assignment {
     /// The medium's name in the survey.
     pub device: String,
@@ -109,7 +105,6 @@ pub struct Assignment {
 
 /// The result of [`plan`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct DiskPlan {
     /// One for each disk of the survey, in its order.
     pub fates: Vec<Assignment>,

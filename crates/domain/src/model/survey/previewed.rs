@@ -12,7 +12,6 @@ use crate::model::{Problem, Reason};
 /// The disks of a preview.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct PreviewedDisks {
     /// The origin of the survey on which the preview was made.
     pub source: Source,
@@ -23,7 +22,6 @@ pub struct PreviewedDisks {
 /// A disk, and its fate in a preview.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ShownDisk {
     /// The disk.
     pub disk: Disk,

@@ -16,7 +16,6 @@ use crate::model::{Problem, Reason};
 
 /// A node's rules in the terms of the agent, which knows no volumes.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct DeviceRules {
     /// The rules.
     pub rules: DiskRules,

@@ -32,7 +32,6 @@ pub(crate) fn lasting(hints: &Hints) -> Hints {
 
 /// The inputs for the choice of the root disk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct RootRequest {
     /// The root device hints.
     pub hints: Hints,
@@ -56,7 +55,6 @@ pub struct RootRequest {
 
 /// The rule by which a deployment may leave the system's disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub enum Relocation {
     /// For the disk that changed hints name.
     #[default]
@@ -66,12 +64,12 @@ pub enum Relocation {
     ToBlank,
     /// The request has dropped it, so that it is no better than a blank disk.
     Reset,
-    /// Not at all. A conductor of an earlier version asks an agent for this.
+    /// Not at all. An agent's task asks for this with `kept`.
     Never,
 }
 
 impl RootRequest {
-    /// An agent's task, like a caller of 0.3.0, describes the history by `kept`, `earlier` and
+    /// An agent's task describes the history by `kept`, `earlier` and
     /// `replaced`. This converts them to the fields that the rules read.
     #[must_use]
     pub fn resolved(mut self, survey: &Survey) -> Self {

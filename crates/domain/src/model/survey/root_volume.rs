@@ -11,7 +11,6 @@ use crate::model::node::Disk;
 /// A root volume. The names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct RootVolume {
     /// The volume, as the BMC listed it.
     pub volume: ListedMedium,

@@ -16,7 +16,6 @@ const SERIAL_LENGTH_MIN: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ListedMedium {
     /// The id of its controller.
     pub controller: String,
@@ -36,7 +35,6 @@ pub struct ListedMedium {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum MediumKind {
     /// A volume of a RAID controller.
     Volume,

@@ -14,7 +14,7 @@ use crate::model::node::{
 use crate::model::order::PRIVATE_PARTS;
 use crate::model::site::settings::AUTOMATIC_LESSEE;
 use crate::model::tenure::Item;
-use crate::model::{Cause, FeatureLevel, Invalid, Refused, Rejection};
+use crate::model::{Cause, Invalid, Refused, Rejection};
 
 pub(super) const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
 
@@ -48,7 +48,6 @@ pub fn check_change(
     if matches!(body.order(), CommandBody::Provision { verb: ProvisionVerb::Adopt(_), .. })
         && state.attachment(node.id).is_stale
         && node.spec.separates_tenants()
-        && state.feature_level >= FeatureLevel::ISOLATES_TENANTS
     {
         let reason = "it may still run the agent from before a restore; power it off first, or \
                       ask an operator to adopt it";
@@ -63,7 +62,7 @@ pub fn check_change(
 /// # Errors
 /// The [`Refusal`].
 pub fn check_instance(state: &State, node: &Node) -> Result<(), Refusal> {
-    let project = node.spec.instance_project().filter(|_| state.labels_writes());
+    let project = node.spec.instance_project();
     let Some(project) = project.filter(|_| node.provision.state == ProvisionState::Available)
     else {
         return Ok(());
@@ -164,7 +163,7 @@ fn check_relation(
             let mut spec = NodeSpec::clone(&node.spec);
             changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
             let marks_lease = body.terms().is_some_and(|it| it.automatic_lessee.is_some());
-            let is_note = |it| is_of_extra(it) && name != node.spec.owner && state.labels_writes();
+            let is_note = |it| is_of_extra(it) && name != node.spec.owner;
             if !marks_lease && changes.iter().all(|it| is_of_instance(it) || is_note(it)) {
                 check_own_system(project, state, node)?;
                 return check_notes(name, state, node, &spec);

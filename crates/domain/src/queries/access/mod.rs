@@ -19,7 +19,6 @@ use crate::model::{Cause, Invalid, Refused};
 
 /// Why a project may not give a command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Refusal {
     /// The project's relation to the node does not allow the action.
     #[error("project {project} may not {action} node {node}: {reason}")]
@@ -40,7 +39,6 @@ pub enum Refusal {
     #[error(
         "project {project} may not change node {node}: an operator has not released it since a restore"
     )]
-    #[non_exhaustive]
     Held {
         /// The caller's project.
         project: String,
@@ -145,7 +143,7 @@ pub fn check_replacement(
     inherits: bool,
 ) -> Result<(), Refusal> {
     let view = View::new(project, state, node);
-    if view.hides_system() || !state.labels_writes() {
+    if view.hides_system() {
         return check_own_deployment(project, state, node);
     }
     if inherits && view.hides_basis() {

@@ -17,7 +17,6 @@ use crate::model::tenure::Item;
 
 /// A node and its parts, without the data of other tenures. A lessee also lacks the owner's.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct View<'s, 'n> {
     project: Option<&'s str>,
     state: &'s State,
@@ -33,11 +32,11 @@ impl<'s, 'n> View<'s, 'n> {
 
     pub(super) fn admits(self, item: &Item) -> bool {
         let Self { project, state, node } = self;
-        project.is_none_or(|it| state.tenancy(node).admits(state, node, it, item))
+        project.is_none_or(|it| state.tenures(node).admits(node, it, item))
     }
 
     fn past(self, revision: Revision) -> Past {
-        self.project.map_or(Past::Whole, |it| self.state.tenancy(self.node).past(it, revision))
+        self.project.map_or(Past::Whole, |it| self.state.tenures(self.node).past(it, revision))
     }
 
     /// Whether the caller has a project.
@@ -111,7 +110,7 @@ impl<'s, 'n> View<'s, 'n> {
     pub fn node_with_settings(self) -> Cow<'n, Node> {
         let Self { project, state, node } = self;
         project.map_or(Cow::Borrowed(node), |it| {
-            Cow::Owned(state.tenancy(node).seen_by(state, node, it))
+            Cow::Owned(state.tenures(node).seen_by(state, node, it))
         })
     }
 

@@ -8,7 +8,6 @@ const ARCHIVE_SUFFIXES: [&str; 7] = [".tar", ".tbz", ".tgz", ".txz", "tar.bz2", 
 
 /// The content of a live image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Kind {
     /// A tar archive, or any compressed file.
     Archive,

@@ -18,7 +18,7 @@ use crate::model::node::{
     Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, DiskHints,
     DiskPolicy, HardwareType, KernelArguments, Node, Plan, PlanKind, RaidKind, Step, StepKind,
 };
-use crate::model::{FeatureLevel, Invalid, Problem, Reason};
+use crate::model::{Invalid, Problem, Reason};
 use crate::queries::lookup;
 
 /// The deploy ramdisks that a conductor has for nodes that specify none.
@@ -82,8 +82,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
         );
         return Err(Problem { reason: Reason::NoDeployRamdisk, message });
     }
-    let has_token = state.feature_level() >= FeatureLevel::RECORDS_MACHINES
-        && ramdisks.is_some_and(|it| it.own_iso && boots_own_iso(node, it));
+    let has_token = ramdisks.is_some_and(|it| it.own_iso && boots_own_iso(node, it));
     if has_token || lookup::is_identifiable(state, node) {
         return Ok(());
     }
@@ -260,7 +259,6 @@ fn check_work(
     }
     keys::check(node, plan, deployment)?;
     check_steps(node, plan)?;
-    state.check_cleaning_level(node, plan)?;
     node.spec.apply_timeout()?;
     node.spec.boot_time()?;
     let installs = plan.steps.iter().any(|planned| planned.step == Step::RunInstaller);

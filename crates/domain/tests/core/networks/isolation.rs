@@ -73,16 +73,19 @@ fn handover_takes_the_vlan_along_unless_another_system_is_on_it() {
 }
 
 #[test]
-fn shared_vlan_of_level_6_is_reported_and_can_be_repaired() {
-    let mut world = site_at(FeatureLevel::BINDS_ORDERS);
+fn shared_vlan_of_an_older_version_is_reported_and_can_be_repaired() {
+    let mut world = site();
     add_owners_system(&mut world, 1, 100);
     add_owners_system(&mut world, 2, 100);
-    lease(&mut world, "red");
-    let mut world = world.upgraded();
+    let mut stored = serde_json::json!(world.state);
+    stored["nodes"][world.subject.to_string()]["spec"]["lessee"] = "red".into();
+    let network = &mut stored["facts"][world.subject.to_string()]["network"];
+    *network = serde_json::from_str(&network.to_string().replace("\"site\"", "\"red\"")).unwrap();
+    world.state = serde_json::from_str(&stored.to_string()).unwrap();
     assert_eq!(shared_networks(&world), ["VLAN 100", "VLAN 100"]);
 
     world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
-    set_vlan(&mut world, 101).unwrap();
+    world.verb(ProvisionVerb::Undeploy).unwrap();
     world.settle();
     assert_eq!(shared_networks(&world), [""; 0]);
 }
@@ -164,7 +167,7 @@ fn disk_must_be_selected_until_a_step_has_booted_the_system() {
 fn operators_rebuild_hands_a_machine_over_only_once_it_has_replaced_the_system() {
     let may_open = |world: &World| check_console(Some("blue"), &world.state, world.node()).is_ok();
     let rebuild = |spec| ProvisionVerb::Rebuild(Some(Box::new(spec)));
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     lease(&mut world, "red");
     run_deploy(&mut world);
     lease(&mut world, "blue");
@@ -194,7 +197,7 @@ fn vlan_stays_reserved_while_its_system_is_on_a_service_network() {
 fn system_stays_closed_whatever_the_leases_in_between() {
     let may_open =
         |world: &World, project| check_console(Some(project), &world.state, world.node()).is_ok();
-    let mut world = World::active(deployment()).upgraded();
+    let mut world = World::active(deployment());
     ["red", "", "blue"].into_iter().for_each(|project| lease(&mut world, project));
     assert!(!may_open(&world, "blue"));
 
@@ -209,7 +212,7 @@ fn system_stays_closed_whatever_the_leases_in_between() {
 fn medium_of_a_tenant_closes_the_machine_until_it_is_cleaned() {
     let may_open = |world: &World| check_console(Some("blue"), &world.state, world.node()).is_ok();
     for give in [FieldChange::Lessee, FieldChange::Owner] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
         world.update(give("red".to_owned())).unwrap();
         set_medium(&mut world, Some("http://red/live.iso"));
@@ -236,7 +239,7 @@ fn medium_of_an_unused_node_is_detached_when_its_tenant_loses_the_node() {
         (FieldChange::Owner("red".into()), FieldChange::Lessee("blue".into()), false),
         (FieldChange::ResourceClass("gold".into()), FieldChange::Lessee("blue".into()), false),
     ] {
-        let mut world = World::available().upgraded();
+        let mut world = World::available();
         world.update(first).unwrap();
         let change = ManagementChange::VirtualMedia(Some(url.clone()));
         let node = world.subject;
@@ -252,7 +255,7 @@ fn medium_of_an_unused_node_is_detached_when_its_tenant_loses_the_node() {
 #[test]
 fn provide_without_cleaning_opens_a_node_only_once_its_medium_is_detached_and_stopped() {
     let may_open = |world: &World| check_console(Some("blue"), &world.state, world.node()).is_ok();
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.update(FieldChange::AutomatedClean(Some(false))).unwrap();
     lease(&mut world, "red");
     set_medium(&mut world, Some("http://red/live.iso"));
@@ -292,7 +295,7 @@ fn provide_without_cleaning_opens_a_node_only_once_its_medium_is_detached_and_st
 
 #[test]
 fn lessees_own_medium_does_not_close_the_node_to_it_under_a_new_owner() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     own(&mut world, "site").unwrap();
     lease(&mut world, "red");
     set_medium(&mut world, Some("http://red/live.iso"));
@@ -328,14 +331,6 @@ fn new_owner_of_an_unused_node_removes_the_old_ones_items_and_keeps_the_lessees(
         assert_eq!(kept, [lessee == "red"; 3], "{lessee}");
         assert!(node.spec.instance_info.contains_key("root_device") && node.allocation.is_none());
     }
-}
-
-#[test]
-fn disk_must_be_selected_for_a_node_that_was_cleaned_before_the_upgrade() {
-    let mut world = site_at(FeatureLevel::BINDS_ORDERS);
-    add_available(&mut world, 1, "red", 100);
-    let world = world.upgraded();
-    assert!(may_start_agent(&world.state, world.node()));
 }
 
 #[test]

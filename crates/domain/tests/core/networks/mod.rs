@@ -16,7 +16,7 @@ use bessemer_domain::model::port::{PortChange, PortSpec};
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::queries::effects::Effect;
 use bessemer_domain::queries::network::check_start;
-use bessemer_domain::{CommandBody, Event, FeatureLevel, Outcome};
+use bessemer_domain::{CommandBody, Event, Outcome};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -33,12 +33,7 @@ fn set(world: &mut World, values: &[(&str, &str)]) {
 }
 
 fn site() -> World {
-    site_at(FeatureLevel::SUPPORTED)
-}
-
-fn site_at(level: FeatureLevel) -> World {
     let mut world = World::new();
-    world.expect(CommandBody::RaiseFeatureLevel { to: level });
     set(
         &mut world,
         &[
@@ -339,7 +334,12 @@ fn fast_track_keeps_the_agents_network_until_it_ends() {
 #[test]
 fn restored_settings_are_applied_again_before_a_start() {
     let mut world = active();
-    world.state.restore(RestorationId::new(Uuid::max()), world.state.now(), "test");
+    world.state.restore(
+        RestorationId::new(Uuid::max()),
+        world.state.tip().revision,
+        world.state.now(),
+        "test",
+    );
     let nodes = vec![world.subject];
     world.expect(CommandBody::ReleaseHolds { nodes, resume: false, keep_available: false });
     assert_eq!(moves(&mut world, |world| power(world, PowerTarget::Reboot)), [Network::Tenant]);

@@ -5,8 +5,7 @@ use bessemer_domain::model::network::Vif;
 use super::*;
 
 pub(super) fn attach(world: &mut World, id: &str) -> Outcome {
-    let mut vif = Vif::default();
-    vif.id = id.to_owned();
+    let vif = Vif { id: id.to_owned(), ..Vif::default() };
     world.send(CommandBody::AttachVif { node: world.subject, vif, physical_networks: vec![] })
 }
 

@@ -1,12 +1,12 @@
 //! Orders and rollouts that are conditional on an allocation.
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::node::FieldChange;
 use bessemer_domain::model::order::{AllocationCondition, Terms};
 use bessemer_domain::queries::warnings::of_allocation;
-use bessemer_domain::{CommandBody, FeatureLevel};
 use uuid::Uuid;
 
 use super::image;
@@ -35,9 +35,8 @@ fn fleet() -> (World, Vec<NodeId>) {
 }
 
 fn conditional(body: CommandBody, condition: AllocationCondition) -> CommandBody {
-    let mut terms = Terms::default();
-    terms.allocation = Some(condition);
-    body.with_terms(terms, FeatureLevel::SUPPORTED)
+    let terms = Terms { allocation: Some(condition), ..Terms::default() };
+    body.with_terms(terms)
 }
 
 fn deploy(node: NodeId) -> CommandBody {
@@ -55,8 +54,8 @@ fn order_is_refused_unless_its_condition_holds() {
         (1, Is(JOB), Some("is not the node of allocation job")),
         (1, Unallocated, None),
     ] {
-        let (world, nodes) = fleet();
-        let outcome = world.upgraded().send(conditional(deploy(nodes[index]), condition));
+        let (mut world, nodes) = fleet();
+        let outcome = world.send(conditional(deploy(nodes[index]), condition));
         match (outcome.map_err(|it| it.to_string()), refusal) {
             (Ok(_), None) => {}
             (Err(message), Some(expected)) if message.contains(expected) => {}
@@ -66,17 +65,8 @@ fn order_is_refused_unless_its_condition_holds() {
 }
 
 #[test]
-fn condition_needs_level_7() {
-    let (mut world, nodes) = fleet();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::BINDS_ORDERS });
-    let refusal = world.send(conditional(deploy(nodes[0]), AllocationCondition::Is(JOB)));
-    assert!(refusal.unwrap_err().to_string().contains("needs feature level 7"));
-}
-
-#[test]
 fn rollout_skips_allocated_nodes_with_the_reason() {
-    let (world, nodes) = fleet();
-    let mut world = world.upgraded();
+    let (mut world, nodes) = fleet();
     let create = CommandBody::CreateRollout {
         rollout: rollouts::id(1),
         spec: Box::new(rollouts::spec(1, 1, 0)),

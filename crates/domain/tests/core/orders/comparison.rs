@@ -21,7 +21,7 @@ fn with_user_data(spec: DeploymentSpec) -> DeploymentSpec {
 }
 
 fn adopted(spec: DeploymentSpec) -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     order(&mut world, ProvisionVerb::Manage);
     order(&mut world, ProvisionVerb::Adopt(Box::new(spec)));
     world.settle();

@@ -4,7 +4,7 @@ use bessemer_domain::model::node::{ConfigDrive, DriveHolder, DriveSlot, FieldCha
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::RolloutSpec;
 use bessemer_domain::queries::warnings::of_network_cards;
-use bessemer_domain::{FeatureLevel, Outcome, Rejection};
+use bessemer_domain::{Outcome, Rejection};
 
 use super::*;
 use crate::rollouts;
@@ -44,7 +44,7 @@ fn start_rollout(world: &mut World, deployment: DeploymentSpec, terms: Terms) {
     let nodes = vec![world.subject];
     let body =
         CommandBody::CreateRollout { rollout: rollouts::id(1), spec, nodes, image_bytes: None };
-    world.expect(body.with_terms(terms, FeatureLevel::SUPPORTED));
+    world.expect(body.with_terms(terms));
 }
 
 /// A rollout replaces the user data, and all drives are resealed before it has written.
@@ -88,19 +88,6 @@ fn drive_of_a_later_deployment_is_not_replaced() {
     assert!(matches!(refused, Rejection::VersionConflict { .. }), "{refused}");
 }
 
-#[test]
-fn drive_is_not_resealed_below_level_8() {
-    let mut world = World::available();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(7) });
-    let spec = Box::new(with_drive(sealed("old", "user_data")));
-    world.verb(ProvisionVerb::Deploy(spec)).unwrap();
-    let holder = DriveHolder::Node(world.subject, DriveSlot::Current);
-    let version = world.node().version;
-    let refused = reseal(&mut world, holder, version).unwrap_err();
-    assert!(refused.to_string().contains("feature level 8"), "{refused}");
-    assert!(has_old_key(&world));
-}
-
 fn network_data(address: &str) -> serde_json::Map<String, serde_json::Value> {
     let link = json!({"id": "a", "type": "phy", "ethernet_mac_address": address});
     json!({"links": [link], "networks": []}).as_object().unwrap().clone()
@@ -111,8 +98,7 @@ fn rollout_gives_a_node_its_own_network_data() {
     let mut world = active(image("os"));
     let own = network_data("52:54:00:00:00:01");
     world.update(FieldChange::NetworkData(own.clone())).unwrap();
-    let mut terms = Terms::default();
-    terms.node_network_data = true;
+    let terms = Terms { node_network_data: true, ..Terms::default() };
     start_rollout(&mut world, image("new"), terms);
     let drive = world.node().deployment.as_ref().unwrap().spec.config_drive.clone().unwrap();
     assert_eq!(drive.network_data, Some(own));

@@ -15,7 +15,7 @@ fn from_tree(kernel: &str) -> DeploymentSpec {
 }
 
 fn installed(spec: DeploymentSpec) -> World {
-    let mut world = World::with_ipmi().upgraded();
+    let mut world = World::with_ipmi();
     order(&mut world, ProvisionVerb::Deploy(Box::new(spec)));
     world.settle();
     world
@@ -47,10 +47,9 @@ fn rebuild_from_another_tree_keeps_only_a_kernel_that_was_named() {
         (from_tree("http://own/vmlinuz"), "http://own/vmlinuz"),
     ] {
         let world = installed(first);
-        let mut image = ImageRequest::default();
-        image.source = "http://mirror/10/".to_owned();
-        let mut request = SourceRequest::default();
-        request.image = Some(image);
+        let image =
+            ImageRequest { source: "http://mirror/10/".to_owned(), ..ImageRequest::default() };
+        let request = SourceRequest { image: Some(image), ..SourceRequest::default() };
         let completed =
             Terms::default().complete(world.node().deployment.as_ref().unwrap(), request);
         assert_eq!((completed.kernel.as_str(), completed.ramdisk.as_str()), (kernel, ""));

@@ -1,15 +1,14 @@
 //! One node holds each machine.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::machine::rules::identity::check_bmc;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
 use bessemer_domain::model::node::{
-    FieldChange, NodeSpec, PowerState, PowerTarget, ProvisionState, SystemIdentity,
+    FieldChange, NodeSpec, PowerState, ProvisionState, SystemIdentity,
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::port::MacAddress;
-use bessemer_domain::{CommandBody, FeatureLevel, Outcome, State};
+use bessemer_domain::{CommandBody, Outcome, State};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -52,7 +51,7 @@ fn deploy(world: &mut World, number: u128) -> ProvisionState {
 
 /// Node 1 is the older one, and node 2 is the first to record the machine.
 fn pair(addresses: [&str; 2], identity: &SystemIdentity) -> World {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     create(&mut world, 1, addresses[0]);
     create(&mut world, 2, addresses[1]);
     provide(&mut world, 2, identity.clone());
@@ -152,22 +151,6 @@ fn uuid_alone_protects_only_a_deployment() {
 }
 
 #[test]
-fn upgrade_gives_a_machine_to_the_node_with_a_deployment() {
-    let mut world = World::new();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::BINDS_ORDERS });
-    create(&mut world, 1, "bmc");
-    create(&mut world, 2, "10.0.0.1");
-    provide(&mut world, 2, board(1));
-    deploy(&mut world, 2);
-    provide(&mut world, 1, board(1));
-    let mut world = world.upgraded();
-    assert_eq!(holders(&world), [None, None], "an upgrade changes no node");
-    assert!(check_bmc(&world.state, world.node()).is_err());
-    super::power(&mut world, PowerTarget::Off);
-    assert_eq!(holders(&world), [Some(id(2)), None]);
-}
-
-#[test]
 fn forced_power_sync_does_not_act_for_a_duplicate() {
     let mut world = pair(["bmc", "10.0.0.1"], &board(1));
     for (number, acts) in [(1, false), (2, true)] {
@@ -188,7 +171,7 @@ fn forced_power_sync_does_not_act_for_a_duplicate() {
 fn blank_report_is_no_difference_but_another_sled_is() {
     let sled = |serials: &[&str]| SystemIdentity::new("", serials);
     let own = sled(&["chassis7", "board-a"]);
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     create(&mut world, 1, "bmc");
     provide(&mut world, 1, own.clone());
     for (seen, warns) in
@@ -218,7 +201,7 @@ pub(super) fn move_board(world: &mut World) {
 
 #[test]
 fn forced_accept_takes_the_identity_and_the_port_from_the_donor() {
-    let mut world = World::new().upgraded();
+    let mut world = World::new();
     move_board(&mut world);
     assert_eq!([1, 2].map(|it| world.state.ports().of(id(it)).count()), [0, 1]);
     assert_eq!(holders(&world), [Some(id(2)), None]);

@@ -102,14 +102,19 @@ fn retry_keeps_preserve_ephemeral() {
 
 fn restore_and_release(world: &mut World) {
     let at = world.state.now();
-    world.state.restore(RestorationId::new(Uuid::from_u128(7)), at, "test");
+    world.state.restore(
+        RestorationId::new(Uuid::from_u128(7)),
+        world.state.tip().revision,
+        at,
+        "test",
+    );
     let nodes = vec![world.subject];
     world.expect(CommandBody::ReleaseHolds { nodes, resume: false, keep_available: true });
 }
 
 #[test]
 fn deployment_that_ran_during_a_backup_may_have_made_its_volumes() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     let spec_with_step = DeploymentSpec { deploy_steps: vec![raid_step(true)], ..image("os") };
     order(&mut world, ProvisionVerb::Deploy(Box::new(spec_with_step)));
     restore_and_release(&mut world);

@@ -33,7 +33,7 @@ fn with_hint(hint: &str) -> DeploymentSpec {
 
 /// A deployment to a machine whose last survey has found these blank disks.
 fn deploying(disks: &[Disk], spec: DeploymentSpec) -> World {
-    let mut world = World::with_ipmi().upgraded();
+    let mut world = World::with_ipmi();
     order(&mut world, ProvisionVerb::Deploy(Box::new(spec)));
     world.begin(Step::PrepareKickstart);
     survey(&mut world, disks);
@@ -41,11 +41,9 @@ fn deploying(disks: &[Disk], spec: DeploymentSpec) -> World {
 }
 
 fn survey(world: &mut World, disks: &[Disk]) {
-    let mut survey = Survey::default();
-    survey.source = Source::Agent;
+    let mut survey = Survey { source: Source::Agent, ..Survey::default() };
     for disk in disks {
-        let mut contents = Contents::default();
-        contents.is_blank = true;
+        let contents = Contents { is_blank: true, ..Contents::default() };
         let mut surveyed = SurveyedDisk::unexamined(disk.clone());
         surveyed.contents = Some(contents);
         survey.disks.push(surveyed);
@@ -146,7 +144,7 @@ fn template_chooses_the_disks_only_without_hints() {
 #[test]
 fn adopted_system_with_unknown_disks_needs_a_hint() {
     for (hint, expected) in [("", "AMBIGUOUS_ROOT_DEVICE"), ("name=/dev/sda", "sda")] {
-        let mut world = World::with_ipmi().upgraded();
+        let mut world = World::with_ipmi();
         order(&mut world, ProvisionVerb::Manage);
         order(&mut world, ProvisionVerb::Adopt(Box::new(image("old"))));
         world.settle();
@@ -167,7 +165,7 @@ fn rebuild_keeps_its_disk_and_trusts_no_old_survey_of_the_others() {
     let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
     let mut terms = bessemer_domain::model::order::Terms::default();
     terms.reset.insert(bessemer_domain::model::order::Part::RootDisk);
-    world.expect(body.with_terms(terms, world.state.feature_level()));
+    world.expect(body.with_terms(terms));
     assert_eq!(outcome(&world), DATA);
 }
 
@@ -200,7 +198,7 @@ fn usb_disk_is_named_by_its_position() {
 
 #[test]
 fn disk_is_chosen_after_the_cleaning_of_the_same_order() {
-    let mut world = World::with_ipmi().upgraded();
+    let mut world = World::with_ipmi();
     order(&mut world, ProvisionVerb::Manage);
     world.update(FieldChange::AutomatedClean(Some(true))).unwrap();
     let spec = Box::new(with_hint("size=900"));

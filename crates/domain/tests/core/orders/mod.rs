@@ -30,7 +30,7 @@ use crate::standby::fail;
 use crate::world::{World, deployment, requested};
 
 fn active(spec: DeploymentSpec) -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);

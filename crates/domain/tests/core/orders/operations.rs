@@ -3,10 +3,9 @@
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{PowerState, PowerTarget, Step};
 use bessemer_domain::model::operation::Ending;
-use bessemer_domain::{CommandBody, FeatureLevel, State};
+use bessemer_domain::{CommandBody, State};
 
 use super::{active, ending, fail_at, image, order, power, rebuild};
-use crate::node_record::active_at;
 
 #[test]
 fn failed_operation_stays_failed_when_a_later_one_succeeds() {
@@ -79,13 +78,6 @@ fn operations_per_node_are_bounded() {
     assert_eq!(world.state.operations().of(world.subject).count(), 100);
     assert!(world.state.operations().get(ids[0]).is_none());
     assert_eq!(ending(&world, ids[119]), Some(Ending::Succeeded));
-}
-
-#[test]
-fn level_6_records_no_operation() {
-    let mut world = active_at(FeatureLevel::BINDS_ORDERS);
-    let id = power(&mut world, PowerTarget::Reboot);
-    assert!(world.state.operations().get(id).is_none());
 }
 
 #[test]

@@ -8,7 +8,7 @@ use bessemer_domain::model::node::{
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::RolloutSpec;
 use bessemer_domain::queries::preview::{bind, preview, preview_turn};
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome};
+use bessemer_domain::{Command, CommandBody, Outcome};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -29,7 +29,7 @@ fn send(world: &mut World, verb: ProvisionVerb, facts: &str) -> Outcome {
     let command = trial(world, verb);
     let mut terms = Terms::default();
     bind(&world.state, &command, facts, &mut terms);
-    world.send(command.body.with_terms(terms, FeatureLevel::SUPPORTED))
+    world.send(command.body.with_terms(terms))
 }
 
 pub(super) fn order(world: &mut World, verb: ProvisionVerb) {
@@ -68,7 +68,7 @@ fn local_file_may_be_read_in_time_only_for_the_order() {
         let mut command = trial(&world, ProvisionVerb::Rebuild(Some(Box::new(deployment))));
         let mut terms = Terms::default();
         terms.content.checksum = spec(&digit.repeat(64)).checksum;
-        command.body = command.body.with_terms(terms, FeatureLevel::SUPPORTED);
+        command.body = command.body.with_terms(terms);
         command
     };
     let refusal = |previewed: &str, source: &str, ordered: &str| {

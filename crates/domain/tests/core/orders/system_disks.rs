@@ -6,7 +6,6 @@ use bessemer_domain::model::survey::{
     ListedMedium, MediumKind, RootVolume, Source, Survey, SurveyedDisk,
 };
 use bessemer_domain::queries::disks::python_agent_root;
-use bessemer_domain::{FeatureLevel, State};
 
 use super::volumes::{disk, survey};
 use super::*;
@@ -32,7 +31,7 @@ fn deploy(world: &mut World) {
 }
 
 fn deployed() -> World {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     deploy(&mut world);
     world
 }
@@ -100,7 +99,7 @@ fn warning_of_an_earlier_order_does_not_stop_abort() {
 
 #[test]
 fn installer_gets_the_root_volume_by_its_wwn() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     let mut volume = RootVolume::new(ListedMedium::default());
     volume.device = Some(Disk { wwn: "0x6001".to_owned(), ..disk("") });
     observe(&mut world, Observation::RootVolume(Some(Box::new(volume))));
@@ -111,12 +110,11 @@ fn installer_gets_the_root_volume_by_its_wwn() {
 #[test]
 fn python_agent_takes_a_replacement_only_in_the_same_bay() {
     let own = Disk { by_path: "bay-1".to_owned(), ..disk("SYSTEM") };
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     order(&mut world, ProvisionVerb::Deploy(Box::new(image("old"))));
     observe(&mut world, Observation::RootDisk(own.clone()));
     world.settle();
-    let mut survey = Survey::default();
-    survey.source = Source::PythonAgent;
+    let mut survey = Survey { source: Source::PythonAgent, ..Survey::default() };
     survey.disks.push(SurveyedDisk::unexamined(own));
     // The agent has not found the disk by its id.
     survey.is_outdated = true;
@@ -147,53 +145,5 @@ fn disk_is_remembered_until_an_erasure() {
         order(&mut world, ProvisionVerb::Undeploy);
         world.settle();
         assert_eq!(system_disk(&world), expected);
-    }
-}
-
-#[test]
-fn level_may_rise_after_any_command() {
-    let mut old = World::available();
-    old.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::RECORDS_SYSTEMS });
-    let start = old.commands.len();
-    deploy(&mut old);
-    rebuild(&mut old, image("typo"));
-    old.begin(Step::Deploy);
-    interrupt(&mut old);
-    fail(&mut old);
-    old.settle();
-    order(&mut old, ProvisionVerb::Abort);
-    old.settle();
-    rebuild(&mut old, hinted("OTHER", image("new")));
-    write(&mut old, "OTHER");
-    fail(&mut old);
-    old.settle();
-    rebuild(&mut old, image("new"));
-    write(&mut old, "OTHER");
-    old.settle();
-    let mut commands = old.upgraded().commands;
-    let mut raise = commands.pop().unwrap();
-    raise.at = commands[0].at;
-
-    // What the rules read after each command that follows the rise.
-    let replay = |rise: usize| {
-        let mut state = State::initial();
-        for command in commands[..rise].iter().chain([&raise]) {
-            state.apply(command).0.unwrap();
-        }
-        let mut state: State = serde_json::from_value(json!(state)).unwrap();
-        Vec::from_iter(commands[rise..].iter().map(|command| {
-            state.apply(command).0.unwrap();
-            let node = state.nodes().next().unwrap();
-            let system = state.system(node).map(|it| (it.deployment.id, it.is_interrupted));
-            let disk = state.home(node).and_then(|it| it.disk().cloned());
-            (node.provision.state, system, disk.map(|it| it.serial), state.can_revert(node))
-        }))
-    };
-    let expected = replay(start);
-    assert_eq!(expected.last().unwrap().2.as_deref(), Some("OTHER"));
-    for rise in start..commands.len() {
-        for (found, expected) in replay(rise).iter().zip(&expected[rise - start..]) {
-            assert_eq!(found, expected, "with the rise before {:?}", commands[rise].body);
-        }
     }
 }

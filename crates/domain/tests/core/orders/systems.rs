@@ -39,7 +39,7 @@ fn deploy_refuses_the_system_of_a_failed_rebuild() {
 
 #[test]
 fn failed_adoption_is_a_system_also_after_manage() {
-    let mut world = World::available().upgraded();
+    let mut world = World::available();
     order(&mut world, ProvisionVerb::Manage);
     order(&mut world, ProvisionVerb::Adopt(Box::new(image("theirs"))));
     fail_at(&mut world, Step::VerifyPower);

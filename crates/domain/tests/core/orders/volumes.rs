@@ -1,6 +1,5 @@
 //! Controller RAID as a step of a deployment.
 
-use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::node::{Disk, StepReport, StepResult, Volumes};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::{Survey, SurveyedDisk};
@@ -22,12 +21,7 @@ pub(super) fn survey(world: &mut World, serials: &[&str], is_outdated: bool) {
 
 /// A rebuild of a system on the disk `SYSTEM`, while its RAID step runs.
 fn in_raid_step(priority: u32, request: DeploymentSpec) -> World {
-    in_raid_step_at(FeatureLevel::SUPPORTED, priority, request)
-}
-
-fn in_raid_step_at(level: FeatureLevel, priority: u32, request: DeploymentSpec) -> World {
     let mut world = World::available();
-    world.expect(CommandBody::RaiseFeatureLevel { to: level });
     order(&mut world, ProvisionVerb::Deploy(Box::new(image("old"))));
     world.begin(Step::WriteImage);
     survey(&mut world, &["SYSTEM", "DATA"], false);
@@ -72,15 +66,4 @@ fn disk_is_chosen_again_after_a_change_of_volumes() {
     assert_eq!(world.state.root_disk(world.node()), None);
     let request = disks::root_request(&world.state, world.node());
     assert_eq!(request.home_to_keep().unwrap().disk(), Some(&disk("SYSTEM")));
-}
-
-#[test]
-fn unaffected_disk_stays_known_and_keeps_the_system_at_level_7() {
-    for (unaffected, root) in [("SYSTEM", Some(disk("SYSTEM"))), ("DATA", None)] {
-        let mut world = in_raid_step_at(FeatureLevel::RECORDS_SYSTEMS, 90, image("new"));
-        survey(&mut world, &[unaffected], true);
-        complete(&mut world, None);
-        assert_eq!(world.state.known_disks(world.node()), [disk(unaffected)]);
-        assert_eq!(world.state.root_disk(world.node()), root);
-    }
 }

@@ -11,8 +11,7 @@ fn erased(disk: &Disk) -> Medium {
 
 /// The entries that a report gains when the agent has erased these disks.
 fn added(known: &KnownDisks, done: &[Disk], minimum: Option<Level>) -> Vec<String> {
-    let mut erasure = Erasure::default();
-    erasure.minimum_level = minimum;
+    let mut erasure = Erasure { minimum_level: minimum, ..Erasure::default() };
     erasure.media.extend(done.iter().map(erased));
     let rules = DiskRules::default();
     let shortfall = Shortfall::of(&known.survey, &known.missing, &rules);

@@ -6,7 +6,7 @@ mod fates;
 mod identity;
 mod orders;
 mod protection;
-mod released;
+
 mod root_disk;
 
 use bessemer_domain::model::disks::Hints;
@@ -47,8 +47,7 @@ fn system(name: &str, gib: u64, serial: &str) -> SurveyedDisk {
 
 /// A disk with the superblock of an array, which need not run.
 fn member(name: &str, serial: &str, array: &str) -> SurveyedDisk {
-    let mut id = ArrayId::default();
-    id.uuid = format!("uuid of {array}");
+    let mut id = ArrayId { uuid: format!("uuid of {array}"), ..ArrayId::default() };
     array.clone_into(&mut id.name);
     holding(disk(name, 100, serial), |it| it.arrays = vec![id])
 }

@@ -1,16 +1,14 @@
 //! Surveys in the ledger.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::node::{DeploymentSpec, ProvisionState, Step};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::order::Part;
 use bessemer_domain::queries::disks;
-use bessemer_domain::{CommandBody, FeatureLevel};
 use serde_json::json;
 
 use super::*;
-use crate::node_record::{active_at, observe, rebuild};
+use crate::node_record::{active, observe, rebuild};
 use crate::previews::previewed_rebuild;
 use crate::world::{World, deployment};
 
@@ -24,7 +22,7 @@ fn both() -> [SurveyedDisk; 2] {
 
 /// A previewed rebuild, whose agent finds other disks.
 pub(crate) fn scenario() -> World {
-    let mut world = active_at(FeatureLevel::SURVEYS_DISKS);
+    let mut world = active();
     observe(&mut world, surveyed(both(), &[]));
     world.expect(previewed_rebuild(&world));
     world.begin(Step::Deploy);
@@ -59,7 +57,7 @@ fn previewed_fates_last_as_long_as_their_order() {
 
 #[test]
 fn unchanged_survey_adds_no_event() {
-    let mut world = active_at(FeatureLevel::SURVEYS_DISKS);
+    let mut world = active();
     observe(&mut world, surveyed(both(), &[]));
     let count = world.events().count();
     observe(&mut world, surveyed(both(), &[]));
@@ -67,17 +65,8 @@ fn unchanged_survey_adds_no_event() {
 }
 
 #[test]
-fn survey_needs_level_7() {
-    let mut world = active_at(FeatureLevel::BINDS_ORDERS);
-    let observation = Box::new(surveyed(both(), &[]));
-    let epoch = world.node().epoch();
-    world.send(CommandBody::Observe { node: world.subject, epoch, observation }).unwrap_err();
-    assert_eq!(world.state.survey(world.subject), None);
-}
-
-#[test]
 fn rebuild_that_leaves_its_disk_still_knows_the_replaced_system() {
-    let mut world = active_at(FeatureLevel::SURVEYS_DISKS);
+    let mut world = active();
     let spec = DeploymentSpec { root_device: Hints::new(), ..deployment() };
     world.expect(rebuild(spec, |terms| terms.reset = [Part::RootDisk].into()));
     let work = disks::work(&world.state, world.node());
@@ -87,7 +76,7 @@ fn rebuild_that_leaves_its_disk_still_knows_the_replaced_system() {
 
 /// A node whose agent has found these disks, and that then protects some by this name.
 fn protected_by_name(name: &str, disks: &[SurveyedDisk]) -> World {
-    let mut world = active_at(FeatureLevel::SURVEYS_DISKS);
+    let mut world = active();
     observe(&mut world, surveyed(disks.to_vec(), &[]));
     world.set_property("skip_block_devices", json!([{ "name": name }]));
     world
@@ -127,17 +116,4 @@ fn alternative_is_bound_when_its_disk_appears() {
     let rules = disks::rules(&world.state, world.node()).unwrap();
     let reordered = survey([data("sda", 8, "LATE"), kept, system("sdc", 8, "ROOT")]);
     assert_has(&outcome(cleaning(&reordered, &rules)), &["PROTECTED_DISK_MISSING", "LATE"]);
-}
-
-#[test]
-fn change_of_volumes_forgets_a_missing_volume_and_no_other_disk() {
-    let mut world = World::available();
-    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::SURVEYS_DISKS });
-    world.verb(ProvisionVerb::Manage).unwrap();
-    world.verb(ProvisionVerb::Clean(vec![Step::DeleteVolumes])).unwrap();
-    let volume = Disk { wwn: "0x600508b1001c0001".to_owned(), ..disk("sdc", 8, "") };
-    let drive = disk("nvme0n1", 8, "NVME");
-    observe(&mut world, surveyed(both(), &[volume, drive.clone()]));
-    world.settle();
-    assert_eq!(world.state.known_disks(world.node()), [drive]);
 }

@@ -26,7 +26,6 @@ const STATE: [&str; 5] = [
 
 /// An unpacked archive.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Archive {
     /// The text of each file, by its path below the top directory.
     pub files: BTreeMap<String, String>,

@@ -47,7 +47,6 @@ pub enum Behaviour {
 
 /// Further behaviours of some BMCs. New ones go here, because [`Behaviour`] is exhaustive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Quirk {
     /// Changes of firmware, BIOS, boot mode, Secure Boot and volumes are accepted and lost.
     IgnoresChanges,

@@ -62,8 +62,7 @@ async fn enroll(api: &Api, requester: &Requester, fields: &Fields) -> Result<Out
             }
             Ok(_) => request.discover = true,
             // The node is enrolled as typed, and `manage` reports what is wrong with it.
-            Err(it)
-                if it.is(ErrorCode::NotYetSupported) || it.is(ErrorCode::ConductorUnreachable) => {}
+            Err(it) if it.is(ErrorCode::ConductorUnreachable) => {}
             Err(failure) => return Err(failure.into()),
         }
     }

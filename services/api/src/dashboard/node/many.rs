@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
+use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{Node, Verb};
-use bessemer_domain::{FeatureLevel, Invalid};
 use bessemer_wire::ApiError;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
@@ -196,9 +196,7 @@ pub(in crate::dashboard) async fn act(
     let nodes: Vec<_> = nodes.into_iter().filter(is_due).collect();
     let form_id = fields.command_id.parse().unwrap_or_else(|_| Uuid::new_v4());
     let (count, api, who) = (nodes.len(), &dashboard.api, &who);
-    let needs_unallocated = action.skips_allocated()
-        && !fields.include_allocated
-        && api.ledger.look(|state| state.feature_level() >= FeatureLevel::CHECKS_ALLOCATIONS);
+    let needs_unallocated = action.skips_allocated() && !fields.include_allocated;
     let one = |node: Node| {
         let id = node.id.to_string();
         // A form that is sent twice acts once on each node.

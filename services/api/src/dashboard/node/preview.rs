@@ -1,7 +1,6 @@
 //! The preview on a confirmation page. The form carries its facts.
 
 use bessemer_access::Who;
-use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Verb;
 use bessemer_proto::v1;
@@ -64,9 +63,7 @@ pub(super) async fn section(
         @if values.root_disk != values.previewed_disk && !values.preview {
             p.warning role="alert" { "Nothing was done yet. Check the disks for this root disk, and confirm again." }
         }
-        @if state.feature_level() >= FeatureLevel::BINDS_ORDERS {
-            input type="hidden" name="facts" value=(facts.join(" "));
-        }
+        input type="hidden" name="facts" value=(facts.join(" "));
         @for (node, preview) in &previews {
             @let name = state.node(*node).map(|node| node.label()).unwrap_or_default();
             @match preview {

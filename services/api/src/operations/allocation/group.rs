@@ -33,7 +33,7 @@ impl Api {
             let mut group = allocation::group_from_proto(&request, candidates, new_id)?;
             let terms = bind_to_project(project, state, &mut group.spec.owner, None)?;
             let body = CommandBody::AllocateNodes { request: Box::new(group) };
-            Ok(body.with_terms(terms, state.feature_level()))
+            Ok(body.with_terms(terms))
         };
         let first = self.submit_once(caller, body).await?.and_then(|it| it.uuid());
         let first = AllocationId::new(first.unwrap_or_default());

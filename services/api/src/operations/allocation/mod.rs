@@ -5,7 +5,7 @@ mod group;
 use bessemer_domain::model::allocation::{Allocation, CANDIDATE_NODES_MAX};
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::order::Terms;
-use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, State, Subject};
+use bessemer_domain::{Cause, CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{ApiError, Failure, allocation};
 
@@ -116,7 +116,7 @@ impl Api {
             let node = node.map(id).transpose()?;
             let terms = bind_to_project(project, state, &mut spec.owner, node)?;
             let body = CommandBody::CreateAllocation { allocation: new, spec, node };
-            Ok::<_, ApiError>(body.with_terms(terms, state.feature_level()))
+            Ok::<_, ApiError>(body.with_terms(terms))
         });
         let accepted = self.submit(caller, body.await??).await?;
         // A retry returns the allocation that the first attempt created.
@@ -233,11 +233,6 @@ fn check_for_project(
     owner: &str,
     backfill: Option<NodeId>,
 ) -> Result<(), ApiError> {
-    if state.feature_level() < FeatureLevel::BINDS_ORDERS {
-        let message =
-            "a project can allocate once all members and conductors are upgraded".to_owned();
-        return Err(Failure::NotYetSupported { message }.into());
-    }
     if !owner.is_empty() && owner != project {
         let details = format!("allocate for `{owner}`; omit `owner`");
         return Err(Failure::denied_to_project(project, "allocate", &details).into());

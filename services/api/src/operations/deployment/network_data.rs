@@ -2,17 +2,14 @@
 
 use bessemer_domain::model::node::{DeploymentSpec, Node};
 use bessemer_domain::queries::warnings::of_network_cards;
-use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::json;
 
 const FIELD: &str = "node_network_data";
 
 /// Refuses the option where it would be ignored.
-pub(crate) fn check(state: &State, given: Option<&v1::DeploymentSpec>) -> Result<(), Invalid> {
-    if state.feature_level() < FeatureLevel::COPIES_NETWORK_DATA {
-        return Err(Invalid::new(FIELD, "true", "needs all members and conductors upgraded"));
-    }
+pub(crate) fn check(given: Option<&v1::DeploymentSpec>) -> Result<(), Invalid> {
     let Some(drive) = given.and_then(|it| it.config_drive.as_ref()) else { return Ok(()) };
     let mut paths = drive.files.iter().flat_map(|it| &it.paths);
     if drive.network_data.as_ref().is_some_and(|it| !it.fields.is_empty())
@@ -26,12 +23,8 @@ pub(crate) fn check(state: &State, given: Option<&v1::DeploymentSpec>) -> Result
 }
 
 /// Adds the node's network data to the request for that node.
-pub(crate) fn add(
-    state: &State,
-    node: &Node,
-    given: &mut Option<v1::DeploymentSpec>,
-) -> Result<(), Invalid> {
-    check(state, given.as_ref())?;
+pub(crate) fn add(node: &Node, given: &mut Option<v1::DeploymentSpec>) -> Result<(), Invalid> {
+    check(given.as_ref())?;
     let data = json::stored_to_proto(&node.own_network_data()?);
     given.get_or_insert_default().config_drive.get_or_insert_default().network_data = Some(data);
     Ok(())

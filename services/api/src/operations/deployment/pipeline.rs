@@ -3,7 +3,7 @@
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, ImageChecksum, Node};
 use bessemer_domain::model::order::{Content, Terms};
 use bessemer_domain::queries::warnings::{of_network, of_network_cards};
-use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::ApiError;
 use bessemer_wire::deployment::spec_from_proto;
@@ -93,8 +93,7 @@ impl Api {
                 })
                 .map_err(|invalid| invalid.under("spec")),
         }?;
-        let has_older_conductors = state.feature_level() < FeatureLevel::STORES_REQUESTS;
-        Ok(if has_older_conductors { spec.with_derived_values() } else { spec })
+        Ok(spec)
     }
 
     /// Adds to `terms` the warning about the first boot on `nodes`, and the digest of the source.

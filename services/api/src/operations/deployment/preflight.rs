@@ -10,7 +10,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::queries::disks::Destination;
 use bessemer_domain::queries::readiness::{self, Ramdisks};
-use bessemer_domain::{Details, FeatureLevel, Invalid, Reason, State};
+use bessemer_domain::{Details, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_wire::deployment::image_spec_to_proto;
 use bessemer_wire::machine::{image_boot_from_proto, ramdisks_from_proto};
@@ -48,10 +48,8 @@ impl Api {
             readiness::image::check_for(node, destination, spec, size_bytes, boot)?;
         }
         readiness::live_image::check_request(spec)?;
-        // Older conductors do not report all that they serve.
-        let ramdisks = self
-            .ramdisks(state, node)
-            .filter(|_| state.feature_level() >= FeatureLevel::EXTENDS_DEPLOYMENTS);
+
+        let ramdisks = self.ramdisks(state, node);
         check_boot_report(state, node, spec, ramdisks)?;
         check_networks(state, node, spec, kind)?;
         unless_unidentified(readiness::check_request(state, node, spec, ramdisks))

@@ -20,8 +20,10 @@ pub(crate) fn reset_terms(names: &[String], is_rebuild: bool) -> Result<Terms, I
     if let Some(name) = names.first().filter(|_| !is_rebuild) {
         return Err(Invalid::new("reset", name, "applies only to a rebuild; omit it"));
     }
-    let mut terms = Terms::default();
-    terms.reset = names.iter().map(|name| name.parse()).collect::<Result<_, _>>()?;
+    let terms = Terms {
+        reset: names.iter().map(|name| name.parse()).collect::<Result<_, _>>()?,
+        ..Terms::default()
+    };
     Ok(terms)
 }
 

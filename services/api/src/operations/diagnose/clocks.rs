@@ -2,7 +2,7 @@
 
 use bessemer_domain::model::site::Host;
 use bessemer_domain::process::clocks::AHEAD_MAX;
-use bessemer_domain::{FeatureLevel, State, Timestamp};
+use bessemer_domain::{State, Timestamp};
 use bessemer_wire::{quantity, time};
 
 use super::finding::{Finding, Subject};
@@ -33,14 +33,10 @@ pub(super) fn findings(
     }
     let ahead = state.now().since(now);
     if ahead > AHEAD_MAX {
-        let when = if state.feature_level() < FeatureLevel::CORRECTS_CLOCK {
-            "once all members and conductors are upgraded"
-        } else {
-            "within a minute"
-        };
         subject.warn(
             format!("the time of new events is {} ahead of the clocks", quantity::duration(ahead)),
-            format!("check the clocks; if they are right, the leader sets the time back {when}"),
+            "check the clocks; if they are right, the leader sets the time back within a minute"
+                .to_owned(),
         );
     }
     subject.1

@@ -1,8 +1,8 @@
 //! Recommends that config drives are sealed. Pure.
 
+use bessemer_domain::State;
 use bessemer_domain::model::node::{ConfigDrive, DriveHolder};
 use bessemer_domain::model::site::settings::SEAL_CONFIG_DRIVES;
-use bessemer_domain::{FeatureLevel, State};
 use bessemer_secrets::has_unsealed_drive;
 
 use super::finding::{Finding, Severity};
@@ -11,7 +11,7 @@ use super::finding::{Finding, Severity};
 pub(super) fn finding(state: &State, has_keys: bool) -> Option<Finding> {
     let is_on = state.site().setting(SEAL_CONFIG_DRIVES) == Some(true);
     let is_declined = !is_on && state.site().commanded(SEAL_CONFIG_DRIVES.name).is_some();
-    if is_declined || !has_keys || state.feature_level() < FeatureLevel::SEALS_CONFIG_DRIVES {
+    if is_declined || !has_keys {
         return None;
     }
     let count =

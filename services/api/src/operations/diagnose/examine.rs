@@ -80,7 +80,12 @@ mod tests {
     };
 
     fn member(id: u64, leader_id: u64) -> ExaminedMember {
-        let status = ClusterStatus { leader_id, version: "1".into(), ..ClusterStatus::default() };
+        let status = ClusterStatus {
+            leader_id,
+            version: "1".into(),
+            feature_level: bessemer_domain::FeatureLevel::CURRENT.0,
+            ..ClusterStatus::default()
+        };
         let member = Member { id, address: format!("h{id}:1"), voter: true, ..Member::default() };
         ExaminedMember { member, said: Ok(MemberReport { status, skew: Duration::ZERO }) }
     }
@@ -176,7 +181,7 @@ mod tests {
 
     fn failed(message: &str) -> NoReport {
         let message = message.to_owned();
-        ApiError::from(bessemer_wire::Failure::NotYetSupported { message }).into()
+        ApiError::from(bessemer_wire::Failure::Upgrading { message }).into()
     }
 
     #[test]

@@ -15,6 +15,8 @@ const SKEW_MAX: Duration = Duration::from_secs(1);
 /// A member that lags by more log entries takes a while to catch up.
 const LAG_MAX: u64 = 10_000;
 
+const FINISH_UPGRADE: &str = "finish the upgrade with `bessemer cluster upgrade`";
+
 /// All that a member can report before it has joined: its empty state says nothing of the cluster.
 pub(super) fn not_joined(member_id: u64) -> Finding {
     Finding {
@@ -27,6 +29,16 @@ pub(super) fn not_joined(member_id: u64) -> Finding {
     }
 }
 
+/// All that a member can report before its data is converted.
+pub(super) fn unconverted(member_id: u64, waits_for: &str) -> Finding {
+    Finding {
+        severity: Severity::Problem,
+        about: "members",
+        message: format!("member {member_id} waits for {waits_for}"),
+        advice: String::new(),
+    }
+}
+
 pub(super) fn members(seen: &Observations) -> Vec<Finding> {
     let mut subject = Subject("members", Vec::new());
     for ExaminedMember { member, said } in &seen.members {
@@ -34,6 +46,13 @@ pub(super) fn members(seen: &Observations) -> Vec<Finding> {
         if let Ok(said) = said {
             let expires_at = said.status.certificate_expires_at.as_ref();
             certificate(&mut subject, &format!("member {}", member.id), expires_at, seen.now);
+            let file = &said.status.unapplied_commands_file;
+            if !file.is_empty() {
+                subject.warn(
+                    format!("the upgrade did not apply some of the last commands in the log of member {}; the earlier version may have accepted them", member.id),
+                    format!("read {file} on its host, repeat the requests that you still need, and delete the file"),
+                );
+            }
         }
     }
     let voters: Vec<_> = seen.members.iter().filter(|seen| seen.member.voter).collect();
@@ -84,7 +103,7 @@ pub(super) fn members(seen: &Observations) -> Vec<Finding> {
     }
     let versions = member_versions(seen);
     if versions.len() > 1 {
-        subject.warn(format!("members run versions {}", listed(&versions)), "finish the upgrade");
+        subject.warn(format!("members run versions {}", listed(&versions)), FINISH_UPGRADE);
     }
     subject.or_healthy(|| {
         let term = said().map(|said| said.status.term).max().unwrap_or_default();
@@ -123,6 +142,11 @@ fn one_member(
     if !said.status.waits_for.is_empty() {
         let message = format!("member {id} takes no part: it waits for {}", said.status.waits_for);
         subject.problem(message, "");
+    } else if said.status.feature_level < bessemer_domain::FeatureLevel::CURRENT.0 {
+        subject.problem(
+            format!("member {id} takes no part: it still runs version {}", said.status.version),
+            FINISH_UPGRADE,
+        );
     } else if said.status.leader_id == 0 {
         subject.problem(
             format!("member {id} knows no leader"),
@@ -159,7 +183,7 @@ pub(super) fn versions(seen: &Observations) -> Vec<Finding> {
             let members = listed(&of_members);
             let message =
                 format!("{kind} {name} runs version {version}, and members run {members}");
-            subject.warn(message, "finish the upgrade");
+            subject.warn(message, FINISH_UPGRADE);
         }
     }
     subject.1

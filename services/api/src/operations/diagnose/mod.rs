@@ -41,6 +41,14 @@ impl Api {
         requester: &Requester,
         _request: v1::GetDiagnosisRequest,
     ) -> Result<v1::Diagnosis, ApiError> {
+        let status = self.ledger.status();
+        if let Some(what) =
+            super::cluster::waits_for(&status).filter(|_| status.conversion.is_some())
+        {
+            let mut diagnosis = v1::Diagnosis::default();
+            diagnosis.findings.push(to_proto(members::unconverted(self.config.member_id, &what)));
+            return Ok(diagnosis);
+        }
         let is_current = self.try_catch_up().await;
         let state = self.ledger.state();
         let caches = self.image_caches();

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use bessemer_domain::State;
 use bessemer_domain::model::site::{HostState, Phase, Site, settings};
-use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
 
@@ -240,7 +240,7 @@ impl ExaminedSite<'_> {
         let mut subject = Subject("site", Vec::new());
         let settings = self.site().recommended_settings();
         let settings: Vec<_> = settings.map(|(key, value)| format!("{key}={value}")).collect();
-        if !settings.is_empty() && self.state.feature_level() >= FeatureLevel::BOUNDS_STORAGE {
+        if !settings.is_empty() {
             subject.warn(
                 "the site lacks settings that limit the growth of its hosts' data".to_owned(),
                 format!("bessemer cluster settings {}", settings.join(" ")),

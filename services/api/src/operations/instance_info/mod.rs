@@ -372,7 +372,7 @@ mod tests {
             command_id: CommandId::new(Uuid::nil()),
             event: Event::NodeCreated { name: None, spec: Arc::new(spec) },
         };
-        let mut state = State::empty(bessemer_domain::FeatureLevel::SUPPORTED);
+        let mut state = State::default();
         state.evolve_subject(&created, bessemer_domain::EventHash::default());
         described_deployment(None, state.node(id).unwrap())
     }

@@ -96,7 +96,7 @@ impl Api {
         {
             check_enrollment(project, &state, (id, name.as_ref()), *defaults, spec)?;
         }
-        Ok((id, body.for_project(Some(project), state.feature_level())))
+        Ok((id, body.for_project(Some(project))))
     }
 
     /// Applies the site's defaults.

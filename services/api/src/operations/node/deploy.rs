@@ -71,7 +71,7 @@ impl Api {
                 }
             };
             let body = command(&state, Intent::Adopt, node, expected(request.version), Some(spec))?;
-            Ok(body.with_terms(terms, state.feature_level()))
+            Ok(body.with_terms(terms))
         };
         let body = Box::pin(body).await;
         self.commit_order(requester, caller, request.node, target.ok(), body).await
@@ -141,7 +141,7 @@ impl Api {
         let node = state.node(target.node.id).unwrap_or(target.node);
         if std::mem::take(&mut terms.node_network_data) {
             let view = project::View::new(target.requester.who.project(), state, node);
-            network_data::add(state, &view.node_with_settings(), &mut request.deployment)?;
+            network_data::add(&view.node_with_settings(), &mut request.deployment)?;
         }
         if intent == Intent::Deploy
             && target.requester.expects_ironic
@@ -151,7 +151,7 @@ impl Api {
         }
         let leases_instances = state.site().setting(AUTOMATIC_LESSEE) == Some(true);
         if leases_instances && intent == Intent::Deploy && !target.requester.expects_ironic {
-            terms.automatic_lessee = state.labels_writes().then_some(false);
+            terms.automatic_lessee = Some(false);
         }
         let target = Target { state, node, ..target };
         Box::pin(self.deployment_command(target, intent, request, terms, warnings)).await
@@ -321,8 +321,7 @@ fn keep_last_config_drive(
 fn destination(state: &State, body: &CommandBody, terms: &Terms) -> Destination {
     let mut terms = terms.clone();
     terms.expected = None;
-    let trial =
-        Caller::once(String::new()).command(body.clone().with_terms(terms, state.feature_level()));
+    let trial = Caller::once(String::new()).command(body.clone().with_terms(terms));
     preview(state, &trial).map_or(Destination::Inventory, |it| it.destination)
 }
 

@@ -7,7 +7,7 @@ use bessemer_domain::model::order::{AllocationCondition, Terms};
 use bessemer_domain::queries::kexec::Start;
 use bessemer_domain::queries::preview::preview;
 use bessemer_domain::queries::warnings::{of_allocation, of_order};
-use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, Refused, State};
+use bessemer_domain::{Cause, CommandBody, Invalid, Refused, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_runtime::deadline;
@@ -219,18 +219,7 @@ pub(crate) fn allocation_condition(
             )
         }
     };
-    if state.feature_level() < FeatureLevel::CHECKS_ALLOCATIONS {
-        return Err(Invalid::new(field, reference, "needs all members and conductors upgraded"));
-    }
     Ok(Some(condition))
-}
-
-/// The option `kexec` of an order or a rollout, unless the cluster cannot record it.
-pub(crate) fn kexec_option(state: &State, is_set: bool) -> Result<bool, Invalid> {
-    if is_set && state.feature_level() < FeatureLevel::STARTS_BY_KEXEC {
-        return Err(Invalid::new("kexec", "true", "needs all members and conductors upgraded"));
-    }
-    Ok(is_set)
 }
 
 pub(super) fn parse(
@@ -246,7 +235,7 @@ pub(super) fn parse(
     terms.node_network_data = order.node_network_data;
     let deploys =
         matches!(action, Action::Deploy(_) | Action::ProvideAndDeploy(_) | Action::Rebuild(_));
-    terms.kexec = kexec_option(state, order.kexec)?;
+    terms.kexec = order.kexec;
     let options = [("node_network_data", terms.node_network_data), ("kexec", terms.kexec)];
     if let Some((field, _)) = options.into_iter().find(|it| it.1 && !deploys) {
         let reason = "applies only to a deployment or a rebuild; omit it";

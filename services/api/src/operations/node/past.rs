@@ -1,9 +1,9 @@
 //! Past versions of nodes, rebuilt from their events.
 
 use bessemer_access::Who;
+use bessemer_domain::migrate::past::{self, Hashed, History, Past};
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::ProvisionState;
-use bessemer_domain::queries::past::{self, Hashed, History, Past};
 use bessemer_domain::{Invalid, Reason, Revision, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{ApiError, Failure};
@@ -94,7 +94,7 @@ impl Api {
     ) -> Result<v1::Node, ApiError> {
         let revision = reached("at_revision", revision, state)?;
         let id = reference.id(state)?;
-        let Past { state: past, has_conductors, last_event } =
+        let Past { state: past, has_conductors, has_tenures, last_event } =
             past::of_node(self, state, id, revision)?.map_err(|dropped| {
                 let first = self.ledger.dropped().revision.next().0;
                 Failure::EventsDropped { what: dropped.to_string(), first }
@@ -108,7 +108,7 @@ impl Api {
         let reader = who
             .project()
             .map(|own| if node.spec.owner.is_empty() { own } else { &node.spec.owner });
-        let reader = if past.labels_writes() { reader } else { who.project() };
+        let reader = if has_tenures { reader } else { who.project() };
         if View::new(reader, &past, node).is_partial()
             || state.node(id).is_some_and(is_of_earlier_owner)
         {

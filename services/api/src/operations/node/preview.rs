@@ -2,12 +2,12 @@
 
 use bessemer_domain::machine::rules::identity::{describe_change, describe_unknown};
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::node::{Likeness, PlanKind};
+use bessemer_domain::model::node::{Likeness, PlanKind, likeness};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::queries::preview::{Preview, are_facts_of, bind, preview};
 use bessemer_domain::queries::readiness;
 use bessemer_domain::queries::warnings::of_login;
-use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, Reason, State};
+use bessemer_domain::{Cause, CommandBody, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_runtime::deadline;
 use bessemer_wire::ApiError;
@@ -68,19 +68,18 @@ impl Api {
         Ok(bessemer_wire::preview::to_proto(preview, message))
     }
 
-    /// The order with its terms. From level 7, the facts of a preview become typed values.
+    /// The order with its terms. The facts of a preview become typed values.
     pub(super) fn with_terms(
         &self,
         state: &State,
         order: CommandBody,
         mut terms: Terms,
     ) -> Result<CommandBody, Invalid> {
-        let level = state.feature_level();
-        if let Some(facts) = terms.expected.take_if(|_| level >= FeatureLevel::COMPARES_VALUES) {
-            let unbound = order.clone().with_terms(terms.clone(), level);
+        if let Some(facts) = terms.expected.take() {
+            let unbound = order.clone().with_terms(terms.clone());
             bind(state, &self.sealed(Caller::once(String::new()), unbound)?, &facts, &mut terms);
         }
-        Ok(order.with_terms(terms, level))
+        Ok(order.with_terms(terms))
     }
 
     /// Returns a note if the BMC cannot be asked.
@@ -96,7 +95,7 @@ impl Api {
             conductors::identify(&self.transport, &conductor_address(state, node)?, node).await
         };
         match read.await {
-            Ok(seen) => match state.compare_identity(recorded, &seen) {
+            Ok(seen) => match likeness(recorded, &seen) {
                 Likeness::Same => Ok(None),
                 Likeness::Unknown => Ok(Some(describe_unknown(node, &seen))),
                 _ => {
@@ -112,18 +111,7 @@ impl Api {
 }
 
 /// Selects this node's facts from a comma-separated list.
-pub(super) fn own_facts(
-    Target { state, node, .. }: Target<'_>,
-    all: &str,
-) -> Result<String, ApiError> {
-    if state.feature_level() < FeatureLevel::BINDS_ORDERS {
-        return Err(Invalid::new(
-            "expected_facts",
-            "",
-            "needs all members and conductors upgraded",
-        )
-        .into());
-    }
+pub(super) fn own_facts(Target { node, .. }: Target<'_>, all: &str) -> Result<String, ApiError> {
     let own = all.split(',').map(str::trim).find(|facts| are_facts_of(facts, node.id));
     let reason = || format!("has no preview of node {}; preview it again", node.label());
     own.map(str::to_owned).ok_or_else(|| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{FieldChange, Node, NodeSpec};
 use bessemer_domain::model::order::Terms;
-use bessemer_domain::{CommandBody, FeatureLevel, Rejection, State};
+use bessemer_domain::{CommandBody, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_wire::{ApiError, spec};
 
@@ -80,8 +80,7 @@ impl Api {
                 false => self.field_changes(state, node, &others, current),
             };
         }
-        let mut changes = spec::changes_from_proto(request, current)?;
-        changes.retain(|change| !change.is_void_at(state.feature_level()));
+        let changes = spec::changes_from_proto(request, current)?;
         for change in &changes {
             if let FieldChange::DeployInterface(Some(interface)) = change
                 && known(state, node)?.spec.deploy_interface != Some(*interface)
@@ -103,11 +102,9 @@ fn automatic_lessee(request: &v1::UpdateNodeRequest) -> Option<bool> {
     (names(request, AUTOMATIC_LESSEE) || (is_set && names(request, "spec"))).then_some(is_set)
 }
 
-/// A cluster below the feature level refuses the command.
 pub(super) fn with_automatic_lessee(body: CommandBody, is_automatic: Option<bool>) -> CommandBody {
-    let mut terms = Terms::default();
-    terms.automatic_lessee = is_automatic;
-    body.with_terms(terms, FeatureLevel::LABELS_WRITES)
+    let terms = Terms { automatic_lessee: is_automatic, ..Terms::default() };
+    body.with_terms(terms)
 }
 
 const fn is_of_project(change: &FieldChange) -> bool {

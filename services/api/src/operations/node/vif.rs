@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bessemer_domain::machine::Resources;
-use bessemer_domain::machine::rules::tenancy::Inherited;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::network::{Backend, Vif};
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::resource::Spec;
-use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State};
+use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::ApiError;
 use uuid::Uuid;
@@ -65,13 +64,6 @@ impl Api {
     ) -> Result<CommandBody, ApiError> {
         if !request.port.is_empty() && !request.portgroup.is_empty() {
             return Err(Invalid::new("portgroup", &request.portgroup, "excludes `port`").into());
-        }
-        // From feature level 7, the ledger refuses it.
-        if state.feature_level() < FeatureLevel::ISOLATES_TENANTS
-            && state.inherited(node) == Some(Inherited::FromLessee)
-        {
-            let reason = "runs an earlier lessee's system; undeploy it first";
-            return Err(Invalid::new("node", &node.label(), reason).into());
         }
         let mut vif = Vif::default();
         vif.id = vif_id(&request.vif)?;

@@ -29,7 +29,7 @@ use super::deployment::rebuild::reset_terms;
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::node::mistakes;
-use crate::operations::node::order::{allocation_condition, kexec_option};
+use crate::operations::node::order::allocation_condition;
 use crate::operations::project;
 use crate::operations::reference::{NodeReference, new_id};
 
@@ -158,7 +158,7 @@ impl Api {
         let state = self.state(Freshness::Latest).await?;
         let RolloutRequest { spec, nodes, image_bytes, terms, warning } =
             self.asked(requester, &state, request).await?;
-        let plan = state.plan_rollout_with(&spec, &nodes, image_bytes, &terms)?;
+        let plan = state.plan_rollout(&spec, &nodes, image_bytes, &terms)?;
         let mut kept = kept_by_rebuilds(&state, &spec, &plan.nodes, &terms);
         kept.extend(allocated(&state, &spec, &plan.nodes).into_iter().chain(warning));
         kept.extend(mistaken(requester.who.project(), &state, &plan.nodes));
@@ -202,8 +202,8 @@ impl Api {
         let RolloutRequest { spec, nodes, image_bytes, terms, .. } =
             self.asked(requester, &state, request).await?;
         let spec = Box::new(spec);
-        let body = CommandBody::CreateRollout { rollout: new, spec, nodes, image_bytes }
-            .with_terms(terms, state.feature_level());
+        let body =
+            CommandBody::CreateRollout { rollout: new, spec, nodes, image_bytes }.with_terms(terms);
         let accepted = self.submit(caller, body).await?;
         // A retry returns the rollout that the first attempt started.
         Ok(match accepted.subject {
@@ -230,9 +230,7 @@ impl Api {
             allocation_condition(requester, state, skip_allocated, request.skip_allocated)?;
         if options.as_ref().is_some_and(|it| !it.runbooks.is_empty()) {
             let spec = rollout::spec_for_runbooks(request)?;
-            let mut terms = Terms::default();
-            terms.allocation = allocation;
-            terms.rollout = options;
+            let terms = Terms { allocation, rollout: options, ..Terms::default() };
             return Ok(RolloutRequest { spec, nodes, image_bytes: None, terms, warning: None });
         }
         let given = request.spec.as_ref().and_then(|spec| spec.deployment.as_ref());
@@ -251,10 +249,10 @@ impl Api {
         terms.content = content;
         terms.allocation = allocation;
         terms.rollout = options;
-        terms.kexec = kexec_option(state, request.kexec)?;
+        terms.kexec = request.kexec;
         let mut targets: Vec<_> = nodes.iter().filter_map(|id| state.node(*id)).collect();
         if request.node_network_data {
-            network_data::check(state, Some(given))?;
+            network_data::check(Some(given))?;
             warning = network_data::check_nodes(state, &spec.deployment, &targets)?.or(warning);
             terms.node_network_data = true;
         }
@@ -272,7 +270,7 @@ impl Api {
             image = self.find_prepared(&spec.deployment).await;
         }
         let image_bytes = image.as_ref().and_then(|it| Some(it.resolved.as_ref()?.raw_size_bytes));
-        if let Ok(plan) = state.plan_rollout_with(&spec, &nodes, image_bytes, &terms) {
+        if let Ok(plan) = state.plan_rollout(&spec, &nodes, image_bytes, &terms) {
             self.check_rollout(state, &spec, &plan.nodes, image.as_ref())?;
             warning = warning.or_else(|| firmware_boot_warning(state, &spec, &terms, &plan.nodes));
         }

@@ -3,21 +3,21 @@
 use bessemer_domain::model::baseline::Baseline;
 use bessemer_domain::model::rollout::{KeyLimit, Rollout, RolloutOptions, Standing};
 use bessemer_domain::queries::rollout::edited_runbooks;
-use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::ApiError;
 
 /// The most differences that a plan names for one node.
 const DIFFERENCES_MAX: usize = 3;
 
-/// `None` for a request without options, which every feature level can record.
+/// `None` for a request without options.
 pub(super) fn from_proto(
     state: &State,
     request: &v1::CreateRolloutRequest,
 ) -> Result<Option<Box<RolloutOptions>>, ApiError> {
     let Some(spec) = &request.spec else { return Ok(None) };
-    let mut options = RolloutOptions::default();
-    options.waits_for_release = spec.wait_for_release;
+    let mut options =
+        RolloutOptions { waits_for_release: spec.wait_for_release, ..RolloutOptions::default() };
     for name in &spec.runbooks {
         let runbook = state.runbook(name).ok_or_else(|| ApiError::not_found("runbook", name))?;
         options.runbooks.push(runbook.spec.clone());
@@ -28,11 +28,6 @@ pub(super) fn from_proto(
     }
     if options == RolloutOptions::default() {
         return Ok(None);
-    }
-    if state.feature_level() < FeatureLevel::SCHEDULES_ROLLOUTS {
-        let reason = "has runbooks, key_limits or wait_for_release, which need all members and \
-                      conductors upgraded";
-        return Err(Invalid::new("spec", "", reason).into());
     }
     Ok(Some(Box::new(options)))
 }

@@ -9,7 +9,7 @@ use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::site::{
     Host, HostState, Issuer, Service, Site, SiteCommand, ports, settings,
 };
-use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Rejection, State};
+use bessemer_domain::{CommandBody, Invalid, Rejection};
 use bessemer_proto::{message, v1};
 use bessemer_wire::{ApiError, Failure};
 use futures::future::join_all;
@@ -71,13 +71,9 @@ impl Api {
         let authority =
             self.transport.authority().filter(|_| !addresses.is_empty()).ok_or_else(no_hosts)?;
         let expires_at = now() + validity;
-        let change = if self.ledger.look(State::feature_level) < FeatureLevel::ISOLATES_TENANTS {
-            SiteCommand::IssueJoinToken { sha256, expires_at }
-        } else {
-            let token_sha256 = requester.token.as_ref().map(SiteToken::hash);
-            let issuer = message!(Issuer { name: requester.who.actor(), token_sha256 });
-            SiteCommand::IssueJoinTokenAs { sha256, expires_at, issuer }
-        };
+        let token_sha256 = requester.token.as_ref().map(SiteToken::hash);
+        let issuer = Issuer { name: requester.who.actor(), token_sha256 };
+        let change = SiteCommand::IssueJoinTokenAs { sha256, expires_at, issuer };
         self.change_site(caller, change).await?;
         Ok(message!(v1::IssueJoinTokenResponse {
             authority_sha256: authority.to_string(),
@@ -292,10 +288,7 @@ impl Api {
     async fn lagging_nats_host(&self, retiring: u64) -> Option<u64> {
         let site = self.site();
         let is_server = |id| site.servers(Service::Nats).any(|it| it.0 == id);
-        if !is_server(retiring)
-            || site.value(settings::NATS_URL.name) != "hosts"
-            || self.ledger.look(State::feature_level) < FeatureLevel::BOUNDS_STORAGE
-        {
+        if !is_server(retiring) || site.value(settings::NATS_URL.name) != "hosts" {
             return None;
         }
         let request = message!(v1::CheckChangeRequest { nats_handover: true });

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::site::{Site, SiteCommand};
-use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State};
+use bessemer_domain::{CommandBody, Invalid};
 use bessemer_wire::ApiError;
 
 pub(crate) use self::tokens::LedgerRules;
@@ -51,11 +51,6 @@ impl Api {
     /// For reads that must also work without a quorum. Returns whether the state is current.
     pub(super) async fn try_catch_up(&self) -> bool {
         matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, self.ledger.catch_up()).await, Ok(Ok(())))
-    }
-
-    /// Whether the feature level allows changes to the site.
-    pub(crate) fn holds_site(&self) -> bool {
-        self.ledger.look(State::feature_level) >= FeatureLevel::HOLDS_SITE
     }
 
     pub(crate) fn is_leader(&self) -> bool {

@@ -4,7 +4,7 @@ use bessemer_domain::model::conductor::Conductor;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::node::{Node, StepStatus};
 use bessemer_domain::model::site::{Host, HostState, Reboot, Service, SiteCommand, settings};
-use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, State, Timestamp};
+use bessemer_domain::{Cause, Invalid, State, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::{ApiError, Failure};
 
@@ -66,11 +66,6 @@ impl Api {
         })
     }
 
-    /// Below feature level 8, the drain is a command of its own.
-    fn drains_separately(&self) -> bool {
-        self.ledger.look(State::feature_level) < FeatureLevel::DERIVES_DRAINS
-    }
-
     /// Refuses a host that would not come back, or whose peers are about to stop.
     async fn check_survives(
         &self,
@@ -105,25 +100,14 @@ impl Api {
     }
 
     async fn begin_reboot(&self, requester: &Requester, id: u64) -> Result<(), ApiError> {
-        let caller = || Caller::once(requester.who.actor());
         let conductor = self.recorded_conductor(id);
         let new = message!(Reboot {
             since: self.ledger.look(State::now),
             incarnation: conductor.as_ref().map(|it| it.registration.incarnation),
             was_drained: conductor.as_ref().is_some_and(|it| it.draining),
         });
-        let drain = conductor
-            .filter(|it| !it.draining && self.drains_separately())
-            .map(|it| CommandBody::DrainConductor { conductor: it.id, force: false });
-        if let Some(drain) = drain.clone() {
-            self.ledger.look(|state| state.try_command(&caller().command(drain)))?;
-        }
-
-        self.change_site(caller(), SiteCommand::SetReboot { id, reboot: Some(new) }).await?;
-        if let Some(drain) = drain {
-            self.submit(caller(), drain).await?;
-        }
-        Ok(())
+        let caller = Caller::once(requester.who.actor());
+        self.change_site(caller, SiteCommand::SetReboot { id, reboot: Some(new) }).await
     }
 
     async fn reboot_waits_for(&self, id: u64, reboot: Reboot) -> Option<String> {
@@ -157,14 +141,8 @@ impl Api {
         id: u64,
         host: &Host,
     ) -> Result<(), ApiError> {
-        let Some(reboot) = host.reboot else { return Ok(()) };
-        if let Some(conductor) = self.recorded_conductor(id)
-            && self.drains_separately()
-            && !reboot.was_drained
-            && host.state == HostState::Active
-        {
-            let resume = CommandBody::ResumeConductor { conductor: conductor.id };
-            self.submit(Caller::once(actor.clone()), resume).await?;
+        if host.reboot.is_none() {
+            return Ok(());
         }
         self.change_site(Caller::once(actor), SiteCommand::SetReboot { id, reboot: None }).await
     }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use bessemer_domain::model::node::ImageDownloadSource;
 use bessemer_domain::model::site::settings::{self, Definition, Key};
 use bessemer_domain::model::site::{Site, SiteCommand, Source};
-use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::{message, v1};
 use bessemer_wire::ApiError;
 use futures::future::try_join_all;
@@ -50,17 +50,6 @@ impl Api {
         let mut secrets = outside::take_secrets(&mut request);
         let (caller, request) = requester.identify("update_site_settings", request)?;
         let values = parse(request)?;
-        for (level, keys) in [
-            (FeatureLevel::EXTENDS_DEADLINES, &settings::NEEDING_LEVEL_7[..]),
-            (FeatureLevel::LABELS_WRITES, &settings::NEEDING_LEVEL_8),
-        ] {
-            if let Some(key) = values.keys().find(|key| keys.contains(&key.as_str()))
-                && self.state(Freshness::Latest).await?.feature_level() < level
-            {
-                let reason = "can be set once all members and conductors are upgraded";
-                return Err(Invalid::new("key", key, reason).into());
-            }
-        }
         let before = self.latest_site().await?;
         let mut after = Site::clone(&before);
         after.set(values.clone());

@@ -110,7 +110,7 @@ impl Api {
     pub(crate) fn refresh_access(&self) {
         self.ledger.look(|state| {
             let mut rules = SiteRules::default();
-            let cluster_id = state.cluster_id().map(|id| id.as_uuid()).or(self.options.cluster_id);
+            let cluster_id = state.cluster_id().map(|id| id.as_uuid()).or(self.config.cluster_id);
             rules.cluster_id = cluster_id.map(|id| id.to_string());
             rules.refused_certificates = state.site().refused_certificates();
             for (hash, token) in &state.site().tokens {

@@ -31,8 +31,8 @@ use axum::http::header::{ETAG, LOCATION, WARNING};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{HardwareType, Node, implementations};
-use bessemer_domain::{CommandBody, FeatureLevel, State, Subject};
+use bessemer_domain::model::node::{HardwareType, Node};
+use bessemer_domain::{CommandBody, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::ErrorCode;
 use prost_types::FieldMask;
@@ -176,13 +176,6 @@ pub(super) async fn children(
     Ok(answer::ok(&json!({ "children": children, "links": { "href": href, "rel": "children" } })))
 }
 
-/// Drops the interfaces that clients such as Metal3 name needlessly, and that a member below
-/// feature level 5 cannot store.
-fn drop_defaults(spec: &mut v1::NodeSpec, driver: &str) {
-    spec.interfaces
-        .retain(|kind, name| kind != "raid" && implementations(driver, kind).next() != Some(name));
-}
-
 /// `POST /v1/nodes`
 pub(super) async fn create(
     rest: Shared,
@@ -200,11 +193,6 @@ pub(super) async fn create(
     // Null is the same as leaving a field out, in every version.
     for (field, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
         draft.set(field, setting(field, asked.version)?, value)?;
-    }
-    let level = rest.api.ledger.look(State::feature_level);
-    if level < FeatureLevel::MATCHES_IRONIC {
-        let driver = draft.spec.driver.clone();
-        drop_defaults(&mut draft.spec, &driver);
     }
     // A client that merely forgot the version header must not skip the cleaning of a real machine.
     let skips_enroll = asked.version.0 < ENROLL_SINCE
@@ -229,7 +217,7 @@ pub(super) async fn create(
     let warnings = created.status.unwrap_or_default().order_warnings;
     let created = created.metadata.unwrap_or_default().id;
     let node: NodeId = created.parse()?;
-    if skips_enroll && level >= FeatureLevel::MATCHES_IRONIC {
+    if skips_enroll {
         rest.api
             .submit(asked.caller(&body.0, "available")?, CommandBody::MakeAvailable { node })
             .await?;
@@ -278,9 +266,6 @@ pub(super) async fn update(
             .to_owned();
     let was_fake = driver == HardwareType::Fake.as_str();
     let mut change = patch::apply(before, &patch, asked.version)?;
-    if rest.api.ledger.look(State::feature_level) < FeatureLevel::MATCHES_IRONIC {
-        drop_defaults(&mut change.spec, &driver);
-    }
     if change.changes("spec.driver") && resets {
         change.reset_interfaces(&patch);
     } else if change.changes("spec.driver") && was_fake && asked.version.0 >= RESET_INTERFACES_SINCE

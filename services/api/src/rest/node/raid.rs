@@ -5,7 +5,6 @@ use axum::http::StatusCode;
 use bessemer_domain::model::node::{
     JsonMap, Node, RaidArray, RaidConfig, RaidError, RaidLayout, RaidVolume,
 };
-use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
 use bessemer_wire::json;
 use serde_json::{Value, json};
@@ -36,15 +35,7 @@ pub(in crate::rest) async fn replace(
         Err(error @ (RaidError::NoEntries | RaidError::Incomplete { .. })) => {
             return Err(Fault::bad_request(format!("target_raid_config {error}")));
         }
-        Ok(_) | Err(_) => {
-            let arrays = RaidConfig { requested: None, ..RaidConfig::as_given(document.clone()) };
-            // Below this level only the arrays can be stored, not the document.
-            let level = rest.api.ledger.look(State::feature_level);
-            match level < FeatureLevel::MATCHES_IRONIC && !arrays.logical_disks.is_empty() {
-                true => arrays.to_json(),
-                false => JsonMap::from_iter([("requested".to_owned(), document.into())]),
-            }
-        }
+        Ok(_) | Err(_) => JsonMap::from_iter([("requested".to_owned(), document.into())]),
     };
     let spec = v1::NodeSpec {
         target_raid_config: Some(json::to_proto(&config)),

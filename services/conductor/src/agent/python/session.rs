@@ -108,8 +108,7 @@ fn hello(node: NodeId, token: &str) -> AgentHello {
         node_id: node.to_string(),
         token: token.to_owned(),
         agent_version: PYTHON_AGENT.to_owned(),
-        // It reads `skip_block_devices` from the node's properties.
-        honours_disk_policy: true,
+
         ..AgentHello::default()
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{HardwareType, MachineHealth, Node, ProvisionState};
-use bessemer_domain::{CommandBody, FeatureLevel, State};
+use bessemer_domain::{CommandBody, State};
 use bessemer_hardware::{Health, HealthReport};
 use bessemer_proto::v1::{BmcLogEntry, NodeHealth, SensorReading};
 use bessemer_runtime::chain;
@@ -164,10 +164,7 @@ async fn read(readings: Arc<Readings>, node: Node) {
             );
         }
     });
-    if let Some(health) = health.filter(|health| node.machine.health != Some(*health))
-        && readings.gate.cluster.replica.look(State::feature_level)
-            >= FeatureLevel::RECORDS_MACHINES
-    {
+    if let Some(health) = health.filter(|health| node.machine.health != Some(*health)) {
         let Identity { id, incarnation } = &*readings.gate.cluster.own;
         let command = CommandBody::SyncHealth {
             node: node.id,

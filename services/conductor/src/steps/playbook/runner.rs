@@ -59,9 +59,7 @@ async fn access(
     job: &Job,
     mut task: PlaybookAccessTask,
 ) -> Result<Option<PlaybookAccessReport>, Failure> {
-    if !boot_agent::connected(context, job, context.settings.limits.silence())
-        .await?
-        .supports_playbooks
+    if !boot_agent::connected(context, job, context.settings.limits.silence()).await?.kind.is_own()
     {
         return Ok(None);
     }

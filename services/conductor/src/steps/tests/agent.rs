@@ -28,6 +28,9 @@ pub(super) type Writes = Arc<Mutex<Vec<String>>>;
 /// Longer than a takeover.
 const WRITE_TIME: Duration = Duration::from_secs(13);
 
+/// With this key in its `extra`, a node boots an agent from before version 0.4.0.
+pub(super) const OUTDATED: &str = "outdated_agent";
+
 pub(super) fn digest(token: &str) -> String {
     hex::encode(Sha256::digest(token))
 }
@@ -52,12 +55,7 @@ pub(super) async fn run(world: &World, medium: &str, writes: Writes) {
         token: Uuid::new_v4().to_string(),
         inventory: Some(inventory()),
         steps: vec![v1::OfferedStep { name: "burn_in".to_owned(), ..Default::default() }],
-        can_stage: true,
-        loads_kernels: true,
-        can_find_root_device: true,
-        examines_disks: true,
-        can_wait_for_disks: true,
-        installs_cached_containers: true,
+        loads_kernels: !world.node().spec.extra.contains_key(OUTDATED),
         ..AgentHello::default()
     };
     let token_digest = digest(&hello.token);
@@ -124,6 +122,7 @@ struct Agent {
 struct Running {
     wanted: Wanted,
     ends_at: Instant,
+    write_count: u64,
     refuses_kernel: bool,
 }
 
@@ -132,19 +131,25 @@ impl bessemer_session::Agent for Agent {
 
     fn begin(&mut self, wanted: Wanted) -> Running {
         let mut ends_at = Instant::now();
-        if !matches!(
-            wanted.task,
-            Some(
-                Task::Sync(_)
-                    | Task::WaitForDisks(_)
-                    | Task::FindRootDevice(_)
-                    | Task::LoadKernel(_)
+        let closes_login =
+            matches!(&wanted.task, Some(Task::PlaybookAccess(it)) if it.public_key.is_empty());
+        if !closes_login
+            && !matches!(
+                wanted.task,
+                Some(
+                    Task::Sync(_)
+                        | Task::WaitForDisks(_)
+                        | Task::SurveyDisks(_)
+                        | Task::FindRootDevice(_)
+                        | Task::LoadKernel(_)
+                )
             )
-        ) {
+        {
             self.writes.lock().unwrap().push(step_of(wanted.task.as_ref()));
             ends_at += WRITE_TIME;
         }
-        Running { wanted, ends_at, refuses_kernel: self.refuses_kernel }
+        let write_count = self.writes.lock().unwrap().len() as u64;
+        Running { wanted, ends_at, write_count, refuses_kernel: self.refuses_kernel }
     }
 
     fn keep_epoch(&mut self, _: u64) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -177,7 +182,13 @@ impl RunningTask for Running {
         let report = match self.wanted.task.as_ref().unwrap() {
             Task::WriteImage(_) => Report::WriteImage(Default::default()),
             Task::EraseDevices(_) | Task::EraseDevicesMetadata(_) => {
-                Report::Erase(Default::default())
+                let disk = inventory().disks.remove(0);
+                let medium = bessemer_proto::message!(v1::MediumErasure {
+                    device: disk.name,
+                    size_bytes: disk.size_bytes,
+                    outcome: "erased".to_owned()
+                });
+                Report::Erase(v1::EraseReport { media: vec![medium], ..Default::default() })
             }
             Task::CreateRaid(_) | Task::DeleteRaid(_) => Report::Raid(Default::default()),
             Task::WriteConfigDrive(_) => Report::ConfigDrive(Default::default()),
@@ -188,7 +199,12 @@ impl RunningTask for Running {
                 Report::RootDevice(found)
             }
             Task::Sync(_) => Report::Sync(Default::default()),
-            Task::PlaybookAccess(_) => Report::PlaybookAccess(Default::default()),
+            Task::PlaybookAccess(_) => {
+                Report::PlaybookAccess(bessemer_proto::message!(v1::PlaybookAccessReport {
+                    disks: inventory().disks,
+                    write_counters: [("/dev/sda".to_owned(), self.write_count)].into()
+                }))
+            }
             Task::LoadKernel(_) if self.refuses_kernel => {
                 let message = "the kernel has no signature".to_owned();
                 return TaskEnd::Final(Update::Failed(v1::TaskFailed {
@@ -202,7 +218,13 @@ impl RunningTask for Running {
             Task::Plugin(_) => Report::Plugin(v1::PluginReport { result: "{}".to_owned() }),
             Task::WaitForDisks(_) | Task::SurveyDisks(_) => Report::Disks(v1::DisksReport {
                 used_disks: Vec::new(),
-                survey: Vec::new(),
+                survey: vec![bessemer_proto::message!(v1::SurveyedDisk {
+                    disk: inventory().disks.pop(),
+                    details: Some(bessemer_proto::message!(v1::DiskDetails {
+                        access: "writable".to_owned(),
+                        location: "local".to_owned()
+                    }))
+                })],
                 count: 1,
                 inventory: Some(inventory()),
             }),

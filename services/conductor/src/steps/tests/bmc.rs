@@ -83,10 +83,13 @@ impl Bmc for Link {
 
     fn boot_status(&self) -> Reply<'_, BootStatus> {
         let hardware = self.machine.lock();
-        let mut status = BootStatus::default();
-        status.is_on = hardware.state.is_on;
-        status.stage =
-            hardware.stage.zip(hardware.starts.last()).map(|(stage, at)| stage(at.elapsed()));
+        let status = BootStatus {
+            is_on: hardware.state.is_on,
+            stage: hardware
+                .stage
+                .zip(hardware.starts.last())
+                .map(|(stage, at)| stage(at.elapsed())),
+        };
         Box::pin(std::future::ready(Ok(status)))
     }
 

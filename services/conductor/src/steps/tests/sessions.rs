@@ -1,6 +1,7 @@
 //! The conductor's end of a session, with an agent whose messages the test writes.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::model::node::FieldChange;
 use bessemer_proto::v1::agent_message::Message;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{
@@ -11,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::agent::digest;
+use super::agent::{OUTDATED, digest};
 use super::machine::{BOOT_TIME, Machine};
 use super::scenarios::{self, NODE};
 use super::site::{conductor, work};
@@ -67,4 +68,21 @@ async fn updates_of_another_task_do_not_hide_a_result() {
     while updates.changed().await.is_ok() {}
     let last = updates.borrow().clone().unwrap();
     assert_eq!((last.task_id.as_str(), last.update), ("asked", Some(success)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn outdated_agent_fails_the_deployment() {
+    let scenario = scenarios::direct();
+    let world = World::new(scenario.spec.clone());
+    let machine = Machine::new(&world, false);
+    let (context, _lease) = conductor(&world, &machine);
+    let (deploy, setup) = scenario.commands.split_last().unwrap();
+    let changes = vec![FieldChange::ExtraKey(OUTDATED.to_owned(), Some(true.into()))];
+    let outdate = CommandBody::UpdateNode { node: NODE, expected_version: None, changes };
+    for command in setup.iter().chain([&outdate, deploy]) {
+        world.apply(command.clone()).unwrap();
+        Box::pin(work(&world, &context)).await;
+        sleep(BOOT_TIME).await;
+    }
+    assert_eq!(world.state.borrow().failure_reason(NODE), Some("AGENT_TOO_OLD"));
 }

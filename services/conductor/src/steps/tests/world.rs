@@ -44,7 +44,7 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(spec: NodeSpec) -> Arc<Self> {
         let world = Self {
-            state: watch::Sender::new(State::initial()),
+            state: watch::Sender::new(State::default()),
             interruption: Notify::new(),
             started: Instant::now(),
             log: Mutex::default(),
@@ -53,7 +53,7 @@ impl World {
         world
             .apply(CommandBody::InitialiseCluster {
                 cluster_id,
-                feature_level: FeatureLevel::SUPPORTED,
+                feature_level: FeatureLevel::CURRENT,
             })
             .unwrap();
         world.register();

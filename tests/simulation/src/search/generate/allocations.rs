@@ -16,8 +16,10 @@ fn send(run: &mut Run, role: Role, body: CommandBody) {
 }
 
 pub(super) fn allocate(run: &mut Run) {
-    let mut request = GroupRequest::default();
-    request.allocations = (0..run.pick(&[1, 1, 2])).map(|_| run.uuid().into()).collect();
+    let mut request = GroupRequest {
+        allocations: (0..run.pick(&[1, 1, 2])).map(|_| run.uuid().into()).collect(),
+        ..GroupRequest::default()
+    };
     request.spec.owner = run.node().map(|it| it.spec.tenant().to_owned()).unwrap_or_default();
     let selector = run.pick(&["resource_class=small", "trait!=CUSTOM_A", "name in (n0,n1)"]);
     request.placement.selector = selector.parse().expect("it is a valid selector");

@@ -43,12 +43,7 @@ pub(super) fn set_up(run: &mut Run) {
 
 pub(super) fn initialise(run: &mut Run) {
     let cluster_id = ClusterId::new(run.uuid());
-    run.report(CommandBody::InitialiseCluster { cluster_id, feature_level: FeatureLevel(1) });
-}
-
-pub(super) fn raise_feature_level(run: &mut Run) {
-    let to = FeatureLevel(run.sequence.highest_level.0 - run.rng.u32(..2));
-    run.report(CommandBody::RaiseFeatureLevel { to });
+    run.report(CommandBody::InitialiseCluster { cluster_id, feature_level: FeatureLevel::CURRENT });
 }
 
 pub(super) fn configure_cleaning(run: &mut Run) {
@@ -145,7 +140,7 @@ pub(super) fn record_image_digest(run: &mut Run) {
 /// the drives. The cores of releases cannot read the command.
 pub(super) fn reseal_config_drive(run: &mut Run) {
     let drives: Vec<_> = run.state.config_drives().map(|(at, it)| (at, it.clone())).collect();
-    if drives.is_empty() || run.state.feature_level() < FeatureLevel::SEALS_CONFIG_DRIVES {
+    if drives.is_empty() {
         return;
     }
     let (holder, drive) = run.pick(&drives);

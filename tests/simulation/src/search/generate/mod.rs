@@ -48,7 +48,7 @@ macro_rules! generators {
 
 generators! {
     InitialiseCluster: 1 => cluster::initialise;
-    RaiseFeatureLevel: 2 => cluster::raise_feature_level;
+
     ConfigureCleaning: 2 => cluster::configure_cleaning;
     SetAutomatedClean: 2 => cluster::set_automated_clean;
     CorrectClock: 2 => cluster::correct_clock;

@@ -5,7 +5,7 @@ use bessemer_domain::model::network::Vif;
 use bessemer_domain::model::node::{
     BootInterface, BootOnce, DeployInterface, FieldChange, JsonMap, NodeSpec, RaidConfig,
 };
-use bessemer_domain::{CommandBody, FeatureLevel, Subject};
+use bessemer_domain::{CommandBody, Subject};
 use serde_json::{Value, json};
 
 use super::resources::{name, wire_ports};
@@ -32,9 +32,7 @@ fn network_interface(run: &mut Run) -> Option<String> {
         Some("neutron"),
         Some("flat"),
     ];
-    let name = run.pick(&names).map(str::to_owned);
-    // Below level 6, one in ten is sent and rejected.
-    name.filter(|_| run.state.feature_level() >= FeatureLevel::MOVES_PORTS || run.chance(10))
+    run.pick(&names).map(str::to_owned)
 }
 
 pub(super) fn ports(
@@ -105,10 +103,8 @@ fn field_change(run: &mut Run) -> FieldChange {
         10 | 11 => property("skip_block_devices", json!([{ hint: value }])),
         12 => property("erase_minimum_level", "purge".into()),
         13 => driver_info("fast_track", true.into()),
-        15 if run.state.feature_level() >= FeatureLevel::OBSERVES_ONLY => {
-            FieldChange::DriverInfoKey("observe_only".to_owned(), Some(is_set.into()))
-        }
-        14 | 15 => driver_info("redfish_password", run.uuid().to_string().into()),
+        15 => FieldChange::DriverInfoKey("observe_only".to_owned(), Some(is_set.into())),
+        14 => driver_info("redfish_password", run.uuid().to_string().into()),
         16 => {
             FieldChange::DriverInfoKey("redfish_address".to_owned(), Some(address(run, 40).into()))
         }
@@ -164,9 +160,6 @@ pub(super) fn reset_observed(run: &mut Run) {
     let Some(node) = run.node().filter(|it| it.deployment.is_none()).map(|it| it.id) else {
         return;
     };
-    if run.state.feature_level() < FeatureLevel::OBSERVES_ONLY {
-        return;
-    }
     for is_observed in [true, false] {
         let key = FieldChange::DriverInfoKey("observe_only".to_owned(), Some(is_observed.into()));
         run.request(CommandBody::UpdateNode { node, expected_version: None, changes: vec![key] });
@@ -196,8 +189,7 @@ fn vif_id(run: &mut Run) -> String {
 }
 
 pub(super) fn attach_vif(run: &mut Run) {
-    let mut vif = Vif::default();
-    vif.id = vif_id(run);
+    let vif = Vif { id: vif_id(run), ..Vif::default() };
     run.order(CommandBody::AttachVif { node: run.node_id(), vif, physical_networks: Vec::new() });
 }
 

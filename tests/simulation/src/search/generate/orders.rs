@@ -12,7 +12,7 @@ use bessemer_domain::model::rollout::{
 };
 use bessemer_domain::model::selector::{Field, NodeKey};
 use bessemer_domain::queries::preview::{bind, preview};
-use bessemer_domain::{CommandBody, FeatureLevel, Subject};
+use bessemer_domain::{CommandBody, Subject};
 use serde_json::json;
 
 use super::deployments::{deployment, steps};
@@ -192,12 +192,12 @@ fn rollout_command(run: &mut Run) -> CommandBody {
 
 pub(super) fn create_rollout(run: &mut Run) {
     let mut body = rollout_command(run);
-    if run.chance(70) || !run.knows(FeatureLevel::SCHEDULES_ROLLOUTS) {
+    if run.chance(70) {
         run.request(body);
         return;
     }
-    let mut options = RolloutOptions::default();
-    options.waits_for_release = run.chance(60);
+    let mut options =
+        RolloutOptions { waits_for_release: run.chance(60), ..RolloutOptions::default() };
     options
         .key_limits
         .extend(run.chance(50).then(|| KeyLimit::new(NodeKey::Field(Field::Owner), 1)));
@@ -214,15 +214,11 @@ pub(super) fn create_rollout(run: &mut Run) {
         options.runbooks.extend(serde_json::from_value(runbook).ok());
         **spec = RolloutSpec::for_runbooks(None, spec.limits, spec.health_check.clone());
     }
-    let mut terms = Terms::default();
-    terms.rollout = Some(Box::new(options));
+    let terms = Terms { rollout: Some(Box::new(options)), ..Terms::default() };
     run.request(bound(body, terms));
 }
 
 pub(super) fn release_turn(run: &mut Run) {
-    if !run.knows(FeatureLevel::SCHEDULES_ROLLOUTS) {
-        return;
-    }
     let waits =
         |id: &RolloutId| run.state.rollout_turns(*id).is_some_and(|it| !it.waiting.is_empty());
     let waiting = run.state.rollouts().map(|it| it.id).find(waits);
@@ -232,9 +228,6 @@ pub(super) fn release_turn(run: &mut Run) {
 }
 
 pub(super) fn skip_turn(run: &mut Run) {
-    if !run.knows(FeatureLevel::SCHEDULES_ROLLOUTS) {
-        return;
-    }
     let rollout = any_rollout(run);
     run.request(CommandBody::SkipTurn { rollout, node: run.node_id(), reason: "busy".to_owned() });
 }
@@ -275,8 +268,8 @@ pub(super) fn call_back(run: &mut Run) {
 }
 
 fn terms(run: &mut Run) -> Terms {
-    let mut terms = Terms::default();
-    terms.reset = PARTS.into_iter().filter(|_| run.chance(15)).collect();
+    let mut terms =
+        Terms { reset: PARTS.into_iter().filter(|_| run.chance(15)).collect(), ..Terms::default() };
     if run.chance(30) {
         terms.content = Content::of_image(Some(run.prepared_image()));
     }
@@ -290,9 +283,8 @@ fn terms(run: &mut Run) -> Terms {
     }
     terms.first_boot_warning = run.chance(15).then(|| "no user gets the keys".to_owned());
     terms.own_nodes_only = run.chance(30);
-    terms.kexec =
-        run.state.feature_level() >= FeatureLevel::STARTS_BY_KEXEC && terms.own_nodes_only;
-    if run.state.feature_level() >= FeatureLevel::CHECKS_ALLOCATIONS && run.chance(15) {
+    terms.kexec = terms.own_nodes_only;
+    if run.chance(15) {
         let own = run.node().and_then(|node| node.allocation).filter(|_| run.chance(50));
         terms.allocation =
             Some(own.map_or(AllocationCondition::Unallocated, AllocationCondition::Is));
@@ -349,9 +341,7 @@ pub(super) fn with_facts(
     mut terms: Terms,
     facts: Option<String>,
 ) -> CommandBody {
-    if run.state.feature_level() < FeatureLevel::COMPARES_VALUES {
-        terms.expected = facts;
-    } else if let Some(facts) = facts {
+    if let Some(facts) = facts {
         let trial = run.command(Role::Operator, bound(order.clone(), terms.clone()));
         bind(&run.state, &trial, &facts, &mut terms);
     }

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation, PlanId};
 use bessemer_domain::model::node::{
     BootChangeCause, BootMode, EarlyBoot, Firmware, HashAlgorithm, ImageChecksum, InstallerStatus,
@@ -10,7 +11,6 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::progress::Checkpoint;
-use bessemer_domain::{CommandBody, FeatureLevel};
 
 use super::cluster::any_conductor;
 use super::deployments::steps;
@@ -134,9 +134,6 @@ pub(super) fn sync_health(run: &mut Run) {
 }
 
 pub(super) fn sync_firmware(run: &mut Run) {
-    if !run.knows(FeatureLevel::TRACKS_FIRMWARE) {
-        return;
-    }
     let Some(node) = run.node() else { return };
     let (conductor, incarnation) = owner(run, &node);
     let mut firmware = Box::<Firmware>::default();
@@ -198,16 +195,14 @@ pub(super) fn observe(run: &mut Run) {
         3 => Observation::Vacant,
         4 => Observation::OtherConfigDrives(Vec::from_iter(is_found.then_some(disk))),
         5 => Observation::MissingDrivers(Vec::from_iter(is_found.then(|| "8086:2922".to_owned()))),
-        6 if !is_found && run.state.feature_level() >= FeatureLevel::COUNTS_DISKS => {
+        6 if !is_found => {
             Observation::BootSeen(SeenBoot::new(BootMode::Uefi, Some(BootMode::Bios)))
         }
         7 => Observation::SourceChecksum(ImageChecksum::Digest {
             algorithm: HashAlgorithm::Sha256,
             value: "ef".repeat(32),
         }),
-        8 if run.state.feature_level() >= FeatureLevel::COUNTS_DISKS => {
-            Observation::SystemChosen(format!("/redfish/v1/Systems/{}", u8::from(is_found)))
-        }
+        8 => Observation::SystemChosen(format!("/redfish/v1/Systems/{}", u8::from(is_found))),
         6 => Observation::SecureBootDeferred,
         _ => Observation::UrlSecret {
             deployment: node.deployment.as_ref().map(|it| it.id).filter(|_| is_found),

@@ -97,8 +97,7 @@ fn change_owner(run: &mut Run) {
 fn change_network(run: &mut Run) {
     let Some(node) = run.node() else { return };
     if node.spec.network_backend() == Some(Backend::Neutron) {
-        let mut vif = Vif::default();
-        vif.id = format!("vif-{}", run.rng.u32(..6));
+        let vif = Vif { id: format!("vif-{}", run.rng.u32(..6)), ..Vif::default() };
         run.request(CommandBody::AttachVif { node: node.id, vif, physical_networks: vec![] });
         return;
     }
@@ -201,17 +200,14 @@ pub(super) fn hand_over(run: &mut Run) {
     let mut nodes: Vec<_> = run.state.nodes().map(|it| it.id).collect();
     nodes.retain(|_| run.chance(50));
     let lessee = Some(run.pick(&LESSEES).to_owned());
-    if run.state.labels_writes() {
-        run.request(CommandBody::HandOverNodes { nodes, owner: None, lessee });
-    }
+    run.request(CommandBody::HandOverNodes { nodes, owner: None, lessee });
 }
 
 pub(super) fn lease_until_undeployed(run: &mut Run) {
     let changes = vec![FieldChange::Lessee("red".to_owned())];
     let body = CommandBody::UpdateNode { node: run.node_id(), expected_version: None, changes };
-    let mut terms = Terms::default();
-    terms.automatic_lessee = run.state.labels_writes().then_some(true);
-    run.request(body.with_terms(terms, run.state.feature_level()));
+    let terms = Terms { automatic_lessee: Some(true), ..Terms::default() };
+    run.request(body.with_terms(terms));
 }
 
 /// The slot's machine was deployed after the backup. The operator adopts it, as the manual says.

@@ -137,10 +137,9 @@ pub(super) fn rebuild_after_digest(run: &mut Run) {
     let Some(node) = run.node().filter(|it| !run.state.is_observe_only(&it.spec)) else { return };
     let image = node.deployment.as_ref().and_then(|it| it.image.clone());
     let Some(image) = image.filter(|image| image.lacks_digest()) else { return };
-    let terms = |run: &Run| {
-        let mut terms = Terms::default();
-        terms.content = run.node().map(|node| run.state.content_of(&node)).unwrap_or_default();
-        terms
+    let terms = |run: &Run| Terms {
+        content: run.node().map(|node| run.state.content_of(&node)).unwrap_or_default(),
+        ..Terms::default()
     };
     let verb = ProvisionVerb::Rebuild(None);
     let order = CommandBody::Provision { node: node.id, expected_version: None, verb };

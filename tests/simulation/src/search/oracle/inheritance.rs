@@ -34,10 +34,6 @@ fn uses_disks(spec: &DeploymentSpec) -> bool {
 }
 
 impl Inheritance {
-    pub(super) fn forget_deployments(&mut self) {
-        self.kept.clear();
-    }
-
     pub(super) fn accepted(
         &mut self,
         body: &CommandBody,

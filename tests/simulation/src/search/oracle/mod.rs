@@ -19,7 +19,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::order::Part;
 use bessemer_domain::queries::effects::Effect;
-use bessemer_domain::{CommandBody, Event, FeatureLevel, SealedEvent, State, Subject};
+use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
 
 use self::inheritance::Inheritance;
 use self::isolation::Isolation;
@@ -52,19 +52,18 @@ pub(super) struct Oracle {
     /// Only for [`super::Mix::Tenants`], in which the links name the real cables.
     pub(super) isolation: Option<Isolation>,
     inheritance: Inheritance,
-    /// The level from which the invariants on orders must hold.
-    orders_level: FeatureLevel,
-    level: FeatureLevel,
+    /// Whether the invariants on orders must hold.
+    judges_orders: bool,
 }
 
 impl Oracle {
-    pub(super) fn new(orders_level: FeatureLevel) -> Self {
-        Self { orders_level, ..Self::default() }
+    pub(super) fn new(judges_orders: bool) -> Self {
+        Self { judges_orders, ..Self::default() }
     }
 
-    /// Counts a broken invariant on orders, if the cluster's level has their rules.
+    /// Counts a broken invariant on orders.
     pub(super) fn judge_order(&mut self, verdict: Verdict) {
-        if let Some(violation) = verdict.err().filter(|_| self.level >= self.orders_level) {
+        if let Some(violation) = verdict.err().filter(|_| self.judges_orders) {
             self.fail(violation);
         }
     }
@@ -94,16 +93,6 @@ impl Oracle {
             let verdict = verdict.and_then(|()| self.previews.step_runs(node, step));
             self.judge_order(verdict);
         }
-    }
-
-    /// Orders from below the level are not checked.
-    fn level_changed(&mut self, state: &State, machines: &[Machine]) {
-        if self.level < self.orders_level && state.feature_level() >= self.orders_level {
-            self.systems.forget_unsettled(state, machines);
-            self.previews = Previews::default();
-            self.inheritance.forget_deployments();
-        }
-        self.level = state.feature_level();
     }
 
     /// A switch port has changed, or a machine has started.
@@ -143,10 +132,8 @@ impl Oracle {
             self.written.insert(node.id, (machine.index, disk));
         }
         self.last_writers.insert(machine.index, node.id);
-        // Below level 7, no plan chooses the disks.
-        if self.level >= FeatureLevel::SURVEYS_DISKS {
-            self.judge_order(self.previews.disk_changes(node, &machine.describe(disk)));
-        }
+
+        self.judge_order(self.previews.disk_changes(node, &machine.describe(disk)));
     }
 
     /// A RAID controller has replaced the node's volumes, so its system has no known disk.
@@ -180,7 +167,6 @@ impl Oracle {
             operations::check(events, after),
         ];
         verdicts.into_iter().for_each(|verdict| self.judge_order(verdict));
-        self.level_changed(after, machines);
         for event in events {
             if let Event::RolloutNodeBegun { node } = event.record.event {
                 self.ordered.insert(node);

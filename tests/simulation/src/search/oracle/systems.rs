@@ -68,18 +68,6 @@ impl Systems {
         self.by_machine.get(&machine)
     }
 
-    /// Keeps only the systems of `active` nodes that have their machine to themselves.
-    pub(super) fn forget_unsettled(&mut self, state: &State, machines: &[Machine]) {
-        self.by_machine.retain(|index, system| {
-            let is_settled = |it: &Node| {
-                it.provision.state == ProvisionState::Active && it.power.request.is_none()
-            };
-            let mut others = state.nodes().filter(|it| it.id != system.node);
-            state.node(system.node).is_some_and(is_settled)
-                && !others.any(|it| machines[*index].is_claimed_by(it))
-        });
-    }
-
     /// After a restore, a plan may have run further than the backup shows.
     pub(in crate::search) fn restored(&mut self, state: &State) {
         let is_idle = |node: &Node| node.provision.target.is_none();

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use crate::machine::State;
 use crate::machine::decide::guards::known;
+use crate::model::Rejection;
 use crate::model::allocation::{AllocationSpec, Placement, Shortage};
 use crate::model::ids::NodeId;
 use crate::model::node::{MachineHealth, Node, ProvisionState, Trait};
 use crate::model::selector::{NodeKey, Requirement};
 use crate::model::site::settings::EXCLUDE_CRITICAL;
-use crate::model::{FeatureLevel, Rejection};
 
 pub(super) enum Condition<'a> {
     Owner,
@@ -65,10 +65,9 @@ impl<'a> Search<'a> {
             Condition::NoMaintenance,
             Condition::NoHold,
             Condition::Cleaned,
+            Condition::NoDuplicate,
+            Condition::Controlled,
         ];
-        if state.feature_level >= FeatureLevel::ALLOCATES_GROUPS {
-            current.extend([Condition::NoDuplicate, Condition::Controlled]);
-        }
         if state.site.override_of(EXCLUDE_CRITICAL) == Some(true) {
             current.push(Condition::Healthy);
         }

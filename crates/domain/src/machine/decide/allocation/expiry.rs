@@ -59,7 +59,7 @@ pub(super) fn without_request(state: &State, node: &Node) -> Vec<(Subject, Event
     if !holder.is_some_and(|it| it.is_empty() || ["", it].contains(&node.spec.lessee.as_str())) {
         return Vec::new();
     }
-    let vifs = state.attachment(node.id).vifs.iter().filter(|_| state.labels_writes());
+    let vifs = state.attachment(node.id).vifs.iter();
     let detached = vifs.map(|it| Event::VifDetached { id: it.id.clone() });
     let events = request::without_request(node).into_iter().chain(detached);
     events.map(|event| (Subject::Node(node.id), event)).collect()

@@ -3,7 +3,7 @@
 
 mod conditions;
 pub(crate) mod expiry;
-mod level_6;
+
 mod placement;
 
 use std::collections::BTreeSet;
@@ -13,15 +13,14 @@ use super::decision::Decision;
 use super::guards::known;
 use crate::machine::rules::allocation::is_idle;
 use crate::machine::{Event, State, Subject};
+use crate::model::allocation::NO_NODE_FITS;
 use crate::model::allocation::{
-    Allocation, AllocationOutcome, AllocationSpec, Expiry, GroupRequest, NO_NODE_FITS, Placement,
+    Allocation, AllocationOutcome, AllocationSpec, Expiry, GroupRequest, Placement,
 };
 use crate::model::ids::{AllocationId, NodeId, NodeName};
 use crate::model::json::JsonMap;
 use crate::model::node::{Node, ProvisionState};
-use crate::model::{
-    Cause, Details, FeatureLevel, HAS_ALLOCATION, Invalid, Refused, Rejection, Timestamp,
-};
+use crate::model::{Cause, Details, HAS_ALLOCATION, Invalid, Refused, Rejection, Timestamp};
 
 const FAILED_PER_PROJECT_MAX: usize = 100;
 
@@ -45,13 +44,9 @@ pub(super) fn create(
         Ok(nodes) => return Ok(allocated(id, spec.clone(), nodes[0]).into()),
         Err(shortage) => Invalid::from(shortage),
     };
-    let dropped = if own_nodes_only { failed_to_drop(state, &spec.owner)? } else { None };
-    let error = if state.feature_level < FeatureLevel::ALLOCATES_GROUPS {
-        level_6::error(&search)
-    } else {
-        format!("{NO_NODE_FITS}{shortage}")
-    };
-    let outcome = AllocationOutcome::Error(error);
+    let dropped = if own_nodes_only { failed_to_drop(state, &spec.owner) } else { None };
+
+    let outcome = AllocationOutcome::Error(format!("{NO_NODE_FITS}{shortage}"));
     let event = Event::AllocationCreated { spec: Box::new(spec.clone()), outcome };
     // The new allocation comes first, so that it is the outcome's subject.
     let mut events = vec![(Subject::Allocation(id), event)];
@@ -104,22 +99,13 @@ fn allocated(id: AllocationId, spec: AllocationSpec, node: &Node) -> [(Subject, 
 
 /// The failed allocation that a new one replaces, once the project has the maximum number. Its
 /// other allocations are bounded by its nodes.
-fn failed_to_drop(state: &State, project: &str) -> Result<Option<AllocationId>, Invalid> {
+fn failed_to_drop(state: &State, project: &str) -> Option<AllocationId> {
     let is_failed = |it: &&Allocation| it.spec.owner == project && it.outcome.node().is_none();
     let failed = || state.allocations.values().filter(is_failed);
-    if state.feature_level < FeatureLevel::ISOLATES_TENANTS
-        || failed().count() < FAILED_PER_PROJECT_MAX
-    {
-        return Ok(None);
+    if failed().count() < FAILED_PER_PROJECT_MAX {
+        return None;
     }
-    if state.feature_level >= FeatureLevel::DROPS_FAILED_ALLOCATIONS {
-        return Ok(failed().min_by_key(|it| (it.created_at, it.id)).map(|it| it.id));
-    }
-    let reason = format!(
-        "has no node that fits, and {FAILED_PER_PROJECT_MAX} failed allocations already; delete \
-         those first"
-    );
-    Err(Invalid::new("project", project, reason))
+    failed().min_by_key(|it| (it.created_at, it.id)).map(|it| it.id)
 }
 
 /// Updates the fields that do not affect the choice of node.
@@ -157,8 +143,7 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
         return Ok(vec![(Subject::Allocation(id), Event::AllocationDeleted {})]);
     };
     // A project that has lost the node cannot undeploy it.
-    let is_lost = state.feature_level >= FeatureLevel::ISOLATES_TENANTS
-        && state.former_user(node) == Some(&existing(state, id)?.spec.owner);
+    let is_lost = state.former_user(node) == Some(&existing(state, id)?.spec.owner);
     let is_lost = is_lost || state.has_foreign_allocation(node);
     if !is_idle(node.provision.state) && node.maintenance.is_none() && !is_lost {
         return Err(Rejection::IllegalTransition {
@@ -171,9 +156,8 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
     }
     let mut events = released(node);
     // On the site's node, nothing else records that the request is that project's.
-    let is_for_project = state.labels_writes()
-        && node.spec.tenant().is_empty()
-        && !existing(state, id)?.spec.owner.is_empty();
+    let is_for_project =
+        node.spec.tenant().is_empty() && !existing(state, id)?.spec.owner.is_empty();
     if (state.membership(id).is_some() || is_for_project) && node.deployment.is_none() {
         events.extend(expiry::without_request(state, node));
     }

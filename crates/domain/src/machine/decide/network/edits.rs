@@ -1,12 +1,10 @@
 //! The rules for changing a node or port while the node's ports are managed.
 
-use crate::machine::rules::network::check_tenant_port;
-use crate::machine::rules::tenancy::Inherited;
 use crate::machine::{Event, State, Subject};
 use crate::model::network::{Backend, Link, SWITCHPORT, Switchport};
 use crate::model::node::{Node, NodeSpec, PlanKind, ProvisionState};
 use crate::model::port::PortSpec;
-use crate::model::{FeatureLevel, Invalid, Rejection};
+use crate::model::{Invalid, Rejection};
 
 /// Rejects the changes in `events` that would break a running plan or a tenant's system.
 pub(in crate::machine::decide) fn check_edits(
@@ -57,37 +55,11 @@ fn check_port(
         check_no_plan(node, "a change of its ports")?;
     }
     if let Some(port) = after.filter(|_| backend == Backend::SwitchService) {
-        let setting = Switchport::of(port).map_err(|invalid| invalid.under("spec"))?;
-        let is_new = before.and_then(|it| Switchport::of(it).ok()?) != setting;
-        // After a restore, the next move checks the setting.
-        let applies_at_once = state.feature_level < FeatureLevel::ISOLATES_TENANTS
-            && (is_running(node) || state.can_revert(node))
-            && !state.attachment(node.id).is_stale;
-        if let Some(setting) = setting.filter(|_| is_new && applies_at_once) {
-            check_live_vlan(state, node, port, &setting)?;
-        }
+        Switchport::of(port).map_err(|invalid| invalid.under("spec"))?;
     }
     if before.and_then(Link::of).is_some_and(|link| Some(link) != after.and_then(Link::of)) {
         let field = if after.is_some() { "spec.local_link_connection" } else { "port" };
         check_unused(node, field, "")?;
-    }
-    Ok(())
-}
-
-/// Below feature level 7, this stands in for the invariants.
-fn check_live_vlan(
-    state: &State,
-    node: &Node,
-    port: &PortSpec,
-    setting: &Switchport,
-) -> Result<(), Invalid> {
-    let refused = |reason: &str| {
-        Invalid::new("spec.extra.switchport", &setting.to_string(), format!("is refused: {reason}"))
-    };
-    check_tenant_port(state, node, &port.address.to_string(), setting)
-        .map_err(|problem| refused(&problem.message))?;
-    if state.inherited(node) == Some(Inherited::FromLessee) && !node.spec.lessee.is_empty() {
-        return Err(refused("it would move an earlier lessee's system; undeploy that first"));
     }
     Ok(())
 }
@@ -142,7 +114,6 @@ pub(in crate::machine::decide) fn detach_vifs(
     state: &State,
     events: &[(Subject, Event)],
 ) -> Vec<(Subject, Event)> {
-    let detaches_all = state.feature_level >= FeatureLevel::ISOLATES_TENANTS;
     let mut added = Vec::new();
     for (subject, event) in events {
         let Subject::Node(id) = subject else { continue };
@@ -155,15 +126,10 @@ pub(in crate::machine::decide) fn detach_vifs(
         if new.network_backend() != node.spec.network_backend() {
             added.push((subject.clone(), Event::NetworkForgotten {}));
         }
-        let has_lost_project = detaches_all && node.spec.departed(new).next().is_some();
-        let has_changed_hands = !state.labels_writes()
-            && node.deployment.is_none()
-            && (new.tenant() != node.spec.tenant() || has_lost_project);
-        let ended = attachment.vifs.iter().filter(|vif| {
-            is_undeployed
-                || !new.network_backend().is_some_and(Backend::has_vifs)
-                || (has_changed_hands && (detaches_all || vif.is_left_over(new)))
-        });
+        let ended = attachment
+            .vifs
+            .iter()
+            .filter(|_| is_undeployed || !new.network_backend().is_some_and(Backend::has_vifs));
         added.extend(ended.map(|vif| (subject.clone(), Event::VifDetached { id: vif.id.clone() })));
     }
     added

@@ -10,10 +10,10 @@ use crate::machine::rules::network::{
     add_network_steps, check_new_system, check_placement, idle_vlan, placement, tenant_bindings,
 };
 use crate::machine::{Event, SealedEvent, State, Subject};
+use crate::model::Problem;
 use crate::model::ids::{CommandId, NodeId};
 use crate::model::network::{Backend, Binding, Move, Network, Placement, Reset, Switchport};
 use crate::model::node::{Node, Plan, PlanKind, PowerTarget, ProvisionState};
-use crate::model::{FeatureLevel, Problem};
 
 pub(super) use self::edits::{check_delete, check_edits, detach_vifs};
 pub(super) use self::vif::{attach, detach};
@@ -132,7 +132,6 @@ fn start(
         let is_listed = resets.iter().any(|it| it.binding == *binding);
         if !is_listed && !is_idle(binding) && !target.bindings.contains(binding) {
             let user = in_effect(state, node).find(|it| it.0 == binding).map(|it| it.1);
-            let user = user.filter(|_| state.feature_level >= FeatureLevel::ISOLATES_TENANTS);
             resets.push(Reset { binding: binding.clone(), is_confirmed, user });
         }
     }
@@ -176,9 +175,7 @@ fn correct(state: &State, command: CommandId, node: &Node, has_request: bool) ->
         return update_usage(state, node, backend);
     };
     // After a restore, a machine that the backup has as unused may be running for a tenant.
-    let is_deployed_since = state.feature_level >= FeatureLevel::ISOLATES_TENANTS
-        && network == Network::Tenant
-        && !state.storage(node.id).is_from_backup();
+    let is_deployed_since = network == Network::Tenant && !state.storage(node.id).is_from_backup();
     if (attachment.is_stale || (state.is_held(node.id) && !is_deployed_since)) && !has_request {
         return None;
     }

@@ -22,7 +22,7 @@ use crate::model::rollout::{
     HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
     Standing,
 };
-use crate::model::{Cause, FeatureLevel, Invalid, Refused, Rejection};
+use crate::model::{Cause, Invalid, Refused, Rejection};
 
 /// The number of ended rollouts kept in the state. The event history keeps all.
 const ENDED_MAX: usize = 20;
@@ -92,7 +92,7 @@ pub(crate) fn plan(
     image_bytes: Option<u64>,
     terms: &Terms,
 ) -> Result<RolloutPlan, Rejection> {
-    check_request(state, spec, terms).map_err(|invalid| invalid.under("spec"))?;
+    check_request(spec, terms).map_err(|invalid| invalid.under("spec"))?;
     let runbooks = terms.rollout.as_deref().filter(|_| spec.runs_runbooks()).map(Runbooks::new);
     if nodes.len() > NODES_MAX {
         let reason = format!("are more than {NODES_MAX}");
@@ -145,10 +145,10 @@ pub(crate) fn plan(
     Ok(plan)
 }
 
-fn check_request(state: &State, spec: &RolloutSpec, terms: &Terms) -> Result<(), Invalid> {
+fn check_request(spec: &RolloutSpec, terms: &Terms) -> Result<(), Invalid> {
     terms.rollout.iter().try_for_each(|options| options.check())?;
     if terms.rollout.as_ref().is_none_or(|options| options.runbooks.is_empty()) {
-        return spec.check_at(state.feature_level);
+        return spec.check();
     }
     if !spec.runs_runbooks() {
         return Err(Invalid::new("verb", spec.verb.as_str(), "does not run runbooks"));
@@ -271,8 +271,7 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
     {
         return runbook::begin(state, rollout, id, runbook);
     }
-    if state.feature_level >= FeatureLevel::BINDS_ORDERS
-        && let Some(node) = state.node(id)
+    if let Some(node) = state.node(id)
         && let Some(change) = reason_to_skip(rollout, node)
     {
         return vec![(Subject::Rollout(rollout.id), occupant::skipped(node, change))];
@@ -311,9 +310,6 @@ pub(crate) fn turn(
     let terms = if *verb == Verb::Rebuild { &rebuild } else { terms };
     let events = provision::deploy_in_turn(state, origin.0, node, *verb, deployment, terms)?;
     let events = events.into_iter().map(|event| (Subject::Node(id), event)).collect();
-    if state.feature_level < FeatureLevel::BINDS_ORDERS {
-        return Ok(events);
-    }
     let mut events = super::terms::apply(state, terms, events)?;
     let kind = OperationKind::Provision(*verb);
     operation::start(state, id, (origin.0, Some(origin.1)), kind, terms, &mut events);
@@ -322,7 +318,7 @@ pub(crate) fn turn(
 
 /// The change that takes a node out of the rollout when its turn comes.
 fn reason_to_skip(rollout: &Rollout, node: &Node) -> Option<&'static str> {
-    // Below feature level 6, a change of tenant did not remove the node from the rollout.
+    // A rollout of version 0.1.0 can have nodes that have changed their tenant.
     let is_taken = !node.is_staging()
         && node.deployment.as_ref().is_some_and(|it| it.requested_at > rollout.created_at);
     if is_taken {

@@ -44,7 +44,7 @@ impl Effects {
         events: &Events,
     ) -> BTreeMap<NodeId, Self> {
         let mut all = BTreeMap::<_, Self>::new();
-        for (subject, event) in events.iter().filter(|_| state.labels_writes()) {
+        for (subject, event) in events {
             let Subject::Node(id) = subject else { continue };
             let Some(node) = state.node(*id) else { continue };
             let effects = all.entry(*id).or_default();

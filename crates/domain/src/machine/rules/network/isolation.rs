@@ -13,11 +13,10 @@ use crate::model::ids::NodeId;
 use crate::model::network::{Backend, Binding, Network, NetworkUser, Placement, Reset, Switchport};
 use crate::model::node::{Node, ProvisionState};
 use crate::model::site::settings::SHARED_VLANS;
-use crate::model::{FeatureLevel, Problem, Reason};
+use crate::model::{Problem, Reason};
 
 /// A network that a port can be on.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Segment {
     /// A VLAN of the switch service.
     Vlan(u16),
@@ -27,7 +26,6 @@ pub enum Segment {
 
 /// A network of a node that has another user too.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Conflict {
     pub node: NodeId,
     /// The network.
@@ -92,25 +90,20 @@ fn user_in(state: &State, node: &Node, placement: &Placement, binding: &Binding)
     if placement.network != Network::Tenant {
         return NetworkUser::Site(placement.network);
     }
-    tenant_of(state, node, placement, setting).unwrap_or(NetworkUser::Site(Network::Idle))
+    tenant_of(placement, setting).unwrap_or(NetworkUser::Site(Network::Idle))
 }
 
 /// The project of a setting, if that is the tenant's.
-fn tenant_of(
-    state: &State,
-    node: &Node,
-    placement: &Placement,
-    setting: &Switchport,
-) -> Option<NetworkUser> {
+fn tenant_of(placement: &Placement, setting: &Switchport) -> Option<NetworkUser> {
     let usage = placement.usage.as_ref().filter(|it| it.ports.values().any(|it| it == setting))?;
-    Some(NetworkUser::Project(state.tenancy(node).holder(state, node, &usage.project).to_owned()))
+    Some(NetworkUser::Project(usage.project.clone()))
 }
 
-/// A move from below feature level 7 has recorded no user.
+/// A move by version 0.2.0 has recorded no user.
 fn user_of_reset(state: &State, node: &Node, reset: &Reset) -> Option<NetworkUser> {
     reset.user.clone().or_else(|| {
         let Binding::Vlans { setting, .. } = &reset.binding else { return None };
-        tenant_of(state, node, state.attachment(node.id).latest()?, setting)
+        tenant_of(state.attachment(node.id).latest()?, setting)
     })
 }
 
@@ -140,10 +133,9 @@ fn claims<'a>(
 /// The networks that are in effect, and the VLANs to which a system returns from a service network.
 fn held_by<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = Claim> {
     let latest = state.attachment(node.id).latest().filter(|it| it.network != Network::Tenant);
-    let usage = latest.and_then(|it| it.usage.as_ref()).filter(|usage| {
-        node.deployment.is_some()
-            && state.tenancy(node).holder(state, node, &usage.project) == state.user_of(node)
-    });
+    let usage = latest
+        .and_then(|it| it.usage.as_ref())
+        .filter(|usage| node.deployment.is_some() && usage.project == state.user_of(node));
     let vlans = usage.into_iter().flat_map(|it| it.ports.values()).flat_map(Switchport::vlans);
     let kept =
         vlans.map(|it| (Segment::Vlan(it), NetworkUser::Project(state.user_of(node).to_owned())));
@@ -244,18 +236,14 @@ pub(super) fn check_target(state: &State, node: &Node, target: &Placement) -> Re
 
 /// Replaces the remedy for a left-over network, which cannot be changed under an earlier system.
 pub(super) fn left_over(state: &State, node: &Node, mut problem: Problem) -> Problem {
-    let is_replacing = node.deployment.is_some() && state.tenancy(node).has_remains(node);
+    let is_replacing = node.deployment.is_some() && state.tenures(node).has_remains(node);
     let corrects_backup =
         node.provision.state == ProvisionState::Adopting && state.attachment(node.id).is_stale;
-    if state.feature_level >= FeatureLevel::ISOLATES_TENANTS
-        && !corrects_backup
-        && (is_replacing || state.former_user(node).is_some())
-    {
+    if !corrects_backup && (is_replacing || state.former_user(node).is_some()) {
         "the node has an earlier tenant's system and networks; undeploy it first, or give the \
-         node back to that project"
+         node back to that project, or hand them to its tenant with `bessemer node set \
+         --keep-system`"
             .clone_into(&mut problem.message);
-        let remedy = ", or hand them to its tenant with `bessemer node set --keep-system`";
-        problem.message.extend(state.labels_writes().then_some(remedy));
     }
     problem
 }

@@ -2,18 +2,15 @@
 
 mod cables;
 pub mod isolation;
-mod level_6;
+
 mod placement;
 mod plan;
 mod settings;
 mod vlans;
 
 pub(crate) use self::cables::{check_cables, checked_link};
-pub(crate) use self::level_6::check_tenant_port;
 pub(crate) use self::placement::{check_new_system, check_placement, placement, tenant_bindings};
 pub(crate) use self::plan::add_network_steps;
 pub use self::plan::{check_deployment, check_plan};
 pub use self::settings::{configured_network, service_networks, service_url};
-pub(crate) use self::vlans::{
-    USED_BEFORE, check_site_vlan, idle_vlan, shared_vlans, tenant_settings,
-};
+pub(crate) use self::vlans::{check_site_vlan, idle_vlan, shared_vlans};

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::settings::not_configured;
-use super::{check_cables, configured_network, isolation, level_6, service_url, vlans};
+use super::{check_cables, configured_network, isolation, service_url, vlans};
 use crate::machine::State;
 use crate::model::json::JsonMap;
 use crate::model::network::{
@@ -11,7 +11,7 @@ use crate::model::network::{
 };
 use crate::model::node::Node;
 use crate::model::port::{Port, PortSpec};
-use crate::model::{FeatureLevel, Problem, Reason};
+use crate::model::{Problem, Reason};
 
 /// The settings for `network`. Needs the whole state: a share lacks port groups and other nodes.
 pub(crate) fn placement(
@@ -130,20 +130,14 @@ pub(crate) fn check_placement(
         check_exclusive(state, node)?;
     }
     let is_for_tenant = target.network == Network::Tenant;
-    if state.feature_level >= FeatureLevel::ISOLATES_TENANTS {
-        let checked = target.bindings.iter().try_for_each(Binding::check_links);
-        checked.map_err(|invalid| not_configured(format!("a port's {invalid}")))?;
-        isolation::check_target(state, node, target)?;
-        if backend == Backend::SwitchService && is_for_tenant {
-            state
-                .tenancy(node)
-                .check_switchports(state, node)
-                .map_err(|it| isolation::left_over(state, node, it))?;
-        }
-    } else if backend == Backend::SwitchService && is_for_tenant {
-        level_6::check_tenant(state, node)?;
-    } else if backend == Backend::SwitchService {
-        level_6::check_vacant(state, node, target)?;
+    let checked = target.bindings.iter().try_for_each(Binding::check_links);
+    checked.map_err(|invalid| not_configured(format!("a port's {invalid}")))?;
+    isolation::check_target(state, node, target)?;
+    if backend == Backend::SwitchService && is_for_tenant {
+        state
+            .tenures(node)
+            .check_switchports(state, node)
+            .map_err(|it| isolation::left_over(state, node, it))?;
     }
     let is_agent_cut_off = target.network.is_service()
         && target.network != Network::Inspection
@@ -169,7 +163,7 @@ pub(crate) fn check_new_system(
     backend: Backend,
 ) -> Result<(), Problem> {
     let vifs = &state.attachment(node.id).vifs;
-    if let Some(vif) = vifs.iter().find(|vif| state.tenancy(node).is_left_over(state, node, vif)) {
+    if let Some(vif) = vifs.iter().find(|vif| state.tenures(node).is_left_over(state, node, vif)) {
         let id = &vif.id;
         let problem = not_configured(format!("VIF {id} is an earlier tenant's; detach it"));
         return Err(isolation::left_over(state, node, problem));

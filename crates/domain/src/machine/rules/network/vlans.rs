@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::configured_network;
 use super::settings::not_configured;
-use super::{configured_network, level_6};
 use crate::machine::State;
 
 use crate::model::network::{
@@ -79,7 +79,7 @@ pub(super) fn usage(state: &State, node: &Node, network: Network) -> Option<Usag
     let ports = tenant_settings(state, node);
     let usage = if network == Network::Tenant {
         Usage { project: state.user_of(node).to_owned(), ports }
-    } else if node.deployment.is_none() && state.labels_writes() {
+    } else if node.deployment.is_none() {
         return None;
     } else {
         let mut last = state.attachment(node.id).latest()?.usage.clone()?;
@@ -90,7 +90,7 @@ pub(super) fn usage(state: &State, node: &Node, network: Network) -> Option<Usag
 }
 
 /// Checks a new site setting, if it is the VLAN of a service or idle network.
-pub(crate) fn check_site_vlan(state: &State, site: &Site, key: &str) -> Result<(), Invalid> {
+pub(crate) fn check_site_vlan(site: &Site, key: &str) -> Result<(), Invalid> {
     let services = Network::SERVICES.into_iter().filter_map(vlan_key);
     let (own, rivals) = match services.clone().find(|it| it.name == key) {
         Some(service) => (service, vec![IDLE_VLAN]),
@@ -103,17 +103,11 @@ pub(crate) fn check_site_vlan(state: &State, site: &Site, key: &str) -> Result<(
         rivals.into_iter().find(|key| site.setting(*key).is_some_and(|it| it.vlans().any(has)));
     let reason = match rival {
         Some(rival) => format!("shares a VLAN with {rival}; give another"),
-        None if level_6::refuses_site_vlans(state, has) => {
-            "has a VLAN on which a tenant's system runs; give another".to_owned()
-        }
+
         None => return Ok(()),
     };
     Err(Invalid::new(key, &setting.to_string(), reason))
 }
-
-/// Events store the text.
-pub(crate) const USED_BEFORE: &str = "which the node's previous tenant used; an operator must give \
-                                      another VLAN, or remove the switchport and set it again";
 
 /// The VLANs that several projects may use.
 pub(crate) fn shared_vlans(state: &State) -> BTreeSet<u16> {

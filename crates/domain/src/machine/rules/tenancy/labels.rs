@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{Inherited, Past, TenancyRecord};
+use super::{Inherited, Past};
 use crate::machine::State;
 use crate::machine::record::Tenures;
-use crate::machine::record::tenures::{is_routine, may_be_running};
+use crate::machine::record::tenures::is_routine;
 use crate::machine::rules::network::shared_vlans;
 use crate::model::network::{Backend, Switchport, Vif};
 use crate::model::node::{Deployment, ManagementChange, Node};
@@ -58,31 +58,31 @@ impl Tenures {
         });
         seen
     }
-}
 
-impl TenancyRecord for Tenures {
-    fn admits(&self, _: &State, node: &Node, project: &str, item: &Item) -> bool {
+    /// Whether the project may read, inherit or enter the item.
+    pub(crate) fn admits(&self, node: &Node, project: &str, item: &Item) -> bool {
         if *item == Item::Disks {
             return self.remains(node).all(|it| it.admits(project));
         }
         self.label(item).admits(project)
     }
 
-    fn seen_by(&self, state: &State, node: &Node, project: &str) -> Node {
+    /// The node without the items that the project may not read.
+    pub(crate) fn seen_by(&self, state: &State, node: &Node, project: &str) -> Node {
         self.restricted(state, node, |it| it.admits(project))
     }
 
-    fn since_handover(&self, state: &State, node: &Node) -> Node {
+    pub(crate) fn since_handover(&self, state: &State, node: &Node) -> Node {
         let current = Tenure::of(&node.spec);
         let is_prepared = |it: &Label| !current.is_lease() && it.belongs_to(&current.prepared());
         self.restricted(state, node, |it| it.belongs_to(&current) || is_prepared(it))
     }
 
-    fn past(&self, owner: &str, revision: Revision) -> Past {
+    pub(crate) fn past(&self, owner: &str, revision: Revision) -> Past {
         self.history.past(owner, revision)
     }
 
-    fn inherited(&self, state: &State, node: &Node) -> Option<Inherited> {
+    pub(crate) fn inherited(&self, state: &State, node: &Node) -> Option<Inherited> {
         let current = Tenure::of(&node.spec);
         let is_foreign = |item: fn(_) -> Item| {
             state.deployments(node).any(|id| !self.label(&item(id)).belongs_to(&current))
@@ -93,42 +93,38 @@ impl TenancyRecord for Tenures {
         is_foreign(Item::Deployment).then_some(Inherited::FromOwner)
     }
 
-    fn user_of(&self, deployment: &Deployment, node: &Node) -> Option<&str> {
+    /// The project whose system a deployment installs. `None` stands for the node's tenant.
+    pub(crate) fn user_of(&self, deployment: &Deployment, node: &Node) -> Option<&str> {
         let mut users = self.label(&Item::System(deployment.id)).iter().map(|it| it.tenant.name());
         users.find(|it| *it != node.spec.tenant() && !node.is_staging())
     }
 
-    fn former_user<'a>(&'a self, state: &'a State, node: &Node) -> Option<&'a str> {
+    pub(crate) fn former_user<'a>(&'a self, state: &'a State, node: &Node) -> Option<&'a str> {
         let previous = state.storage(node.id).previous_deployment();
         self.user_of(previous.or(node.deployment.as_deref())?, node)
     }
 
-    fn has_remains(&self, node: &Node) -> bool {
+    /// Whether a project has left data on the disks that is part of no deployment.
+    pub(crate) fn has_remains(&self, node: &Node) -> bool {
         self.remains(node).any(|it| *it != Tenure::SITE)
     }
 
-    fn awaits_cleaning(&self, node: &Node) -> bool {
+    /// Whether such data is not the present tenant's.
+    pub(crate) fn awaits_cleaning(&self, node: &Node) -> bool {
         self.remains(node).any(|it| it.tenant.name() != node.spec.tenant())
     }
 
     /// An operator allocates the site's own nodes for any project.
-    fn is_uncleaned_for(&self, node: &Node, project: &str) -> bool {
+    pub(crate) fn is_uncleaned_for(&self, node: &Node, project: &str) -> bool {
         self.awaits_cleaning(node) && !self.remains(node).all(|it| it.admits(project))
     }
 
-    fn is_cleaning_due(&self) -> bool {
-        self.is_cleaning_due
-    }
-
-    fn may_run_remains(&self, node: &Node) -> bool {
-        node.deployment.is_none() && may_be_running(node)
-    }
-
-    fn handover_warning(
+    /// The warning for a deployment that replaces the system of an earlier lessee.
+    pub(crate) fn handover_warning(
         &self,
         state: &State,
         node: &Node,
-        _: &Deployment,
+
         terms: &Terms,
     ) -> Option<String> {
         let is_foreign = self.inherited(state, node) == Some(Inherited::FromLessee);
@@ -149,12 +145,14 @@ impl TenancyRecord for Tenures {
         })
     }
 
-    fn is_left_over(&self, state: &State, node: &Node, vif: &Vif) -> bool {
+    /// Whether the VIF is not that of the system which the node is to run.
+    pub(crate) fn is_left_over(&self, state: &State, node: &Node, vif: &Vif) -> bool {
         self.is_foreign(state, node, &Item::Vif(vif.id.clone()))
     }
 
-    /// The tenant reads the message, so it does not name the VLAN.
-    fn check_switchports(&self, state: &State, node: &Node) -> Result<(), Problem> {
+    /// Checks that no port still has the setting of an earlier tenant. The tenant reads the message,
+    /// so it does not name the VLAN.
+    pub(crate) fn check_switchports(&self, state: &State, node: &Node) -> Result<(), Problem> {
         let applies = node.spec.network_backend() == Some(Backend::SwitchService);
         // The site may use any tenant's VLAN, but not on behalf of another project.
         let is_foreign = |item: Item| match Party::named(state.user_of(node)) {

@@ -5,18 +5,15 @@ mod rebuild;
 
 pub use self::rebuild::Derivation;
 use crate::machine::State;
-use crate::machine::record::tenures::{deployments, is_present};
-use crate::machine::record::{Tenures, is_legacy};
+use crate::machine::record::Tenures;
+use crate::machine::record::tenures::{deployments, is_present, may_be_running};
 use crate::model::ids::CommandId;
-use crate::model::network::{SWITCHPORT, Vif};
-use crate::model::node::{Deployment, Node, ProvisionState};
-use crate::model::order::Terms;
+use crate::model::network::SWITCHPORT;
+use crate::model::node::{Node, ProvisionState};
 use crate::model::tenure::{Item, Label, Tenure};
-use crate::model::{Problem, Revision};
 
 /// The origin of a deployment that is older than the node's lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Inherited {
     /// The owner or an operator made it. The lessee may use the system.
     FromOwner,
@@ -33,71 +30,7 @@ pub(crate) enum Past {
     Whole,
 }
 
-/// The record of a node's tenants: its labels, or the record of `machine::legacy`.
-pub(crate) trait TenancyRecord {
-    /// Whether the project may read, inherit or enter the item.
-    fn admits(&self, state: &State, node: &Node, project: &str, item: &Item) -> bool;
-
-    /// The node without the items that the project may not read.
-    fn seen_by(&self, state: &State, node: &Node, project: &str) -> Node;
-
-    fn since_handover(&self, state: &State, node: &Node) -> Node;
-
-    fn past(&self, owner: &str, revision: Revision) -> Past;
-
-    fn inherited(&self, state: &State, node: &Node) -> Option<Inherited>;
-
-    /// The project whose system a deployment installs. `None` stands for the node's tenant.
-    fn user_of(&self, deployment: &Deployment, node: &Node) -> Option<&str>;
-
-    fn former_user<'a>(&'a self, state: &'a State, node: &Node) -> Option<&'a str>;
-
-    /// The project that has the VLANs which a move has recorded for `recorded`.
-    fn holder<'a>(&self, _: &'a State, _: &'a Node, recorded: &'a str) -> &'a str {
-        recorded
-    }
-
-    /// Whether a project has left data on the disks that is part of no deployment.
-    fn has_remains(&self, node: &Node) -> bool;
-
-    /// Whether such data is not the present tenant's.
-    fn awaits_cleaning(&self, node: &Node) -> bool;
-
-    fn is_uncleaned_for(&self, node: &Node, project: &str) -> bool;
-
-    /// Whether `provide` cleans the node although its deploy interface is `noop`.
-    fn is_cleaning_due(&self) -> bool;
-
-    /// Whether the machine may still run from such data.
-    fn may_run_remains(&self, node: &Node) -> bool;
-
-    /// The warning for a deployment that replaces the system of an earlier lessee. It is stored.
-    fn handover_warning(
-        &self,
-        state: &State,
-        node: &Node,
-        new: &Deployment,
-        terms: &Terms,
-    ) -> Option<String>;
-
-    /// Whether the VIF is not that of the system which the node is to run.
-    fn is_left_over(&self, state: &State, node: &Node, vif: &Vif) -> bool;
-
-    /// Checks that no port still has the setting of an earlier tenant. Events store the text.
-    fn check_switchports(&self, state: &State, node: &Node) -> Result<(), Problem>;
-}
-
 impl State {
-    /// Whether the cluster's feature level has tenures.
-    #[must_use]
-    pub fn labels_writes(&self) -> bool {
-        !is_legacy(self.feature_level)
-    }
-
-    pub(crate) fn tenancy(&self, node: &Node) -> &dyn TenancyRecord {
-        self.parts(node.id).tenancy(self.feature_level)
-    }
-
     pub(crate) fn tenures(&self, node: &Node) -> &Tenures {
         &self.parts(node.id).tenures
     }
@@ -116,7 +49,7 @@ impl State {
 
     /// All recorded deployments, also those from which a rebuild would only inherit.
     pub(crate) fn requests(&self, node: &Node) -> impl Iterator<Item = CommandId> + use<> {
-        self.parts(node.id).requests(node, self.feature_level).into_iter().flatten()
+        self.parts(node.id).requests(node).into_iter().flatten()
     }
 
     /// All items of the node, except for its history.
@@ -146,19 +79,19 @@ impl State {
     /// The origin of the node's deployment, if that was not made for its present lessee.
     #[must_use]
     pub fn inherited(&self, node: &Node) -> Option<Inherited> {
-        self.tenancy(node).inherited(self, node)
+        self.tenures(node).inherited(self, node)
     }
 
     /// The node with the data from before its current lease removed.
     #[must_use]
     pub fn since_handover(&self, node: &Node) -> Node {
-        self.tenancy(node).since_handover(self, node)
+        self.tenures(node).since_handover(self, node)
     }
 
     /// Whether another lessee's deployment has ended, and no cleaning has succeeded since.
     #[must_use]
     pub fn awaits_cleaning_for_lessee(&self, node: &Node) -> bool {
-        self.tenancy(node).awaits_cleaning(node)
+        self.tenures(node).awaits_cleaning(node)
     }
 
     /// Whether the node's lease ends with its deployment.
@@ -170,8 +103,7 @@ impl State {
     /// Whether the node's allocation is a job of another project than its tenant.
     pub(crate) fn has_foreign_allocation(&self, node: &Node) -> bool {
         let holder = node.allocation.and_then(|id| self.allocation(id)).map(|it| &*it.spec.owner);
-        self.labels_writes()
-            && holder.is_some_and(|it| !["", node.spec.tenant()].contains(&it))
+        holder.is_some_and(|it| !["", node.spec.tenant()].contains(&it))
             && !self.label(node, &Item::Allocation).belongs_to(&Tenure::of(&node.spec))
     }
 
@@ -188,23 +120,25 @@ impl State {
         let previous = self.storage(node.id).previous_deployment();
         let intact = previous.filter(|_| self.has_failed_before_writing(node));
         let deployment = intact.or(node.deployment.as_deref());
-        let user = deployment.and_then(|it| self.tenancy(node).user_of(it, node));
+        let user = deployment.and_then(|it| self.tenures(node).user_of(it, node));
         user.unwrap_or_else(|| node.spec.tenant())
     }
 
     /// The project whose system is on the machine, if that is no longer the node's tenant.
     pub(crate) fn former_user(&self, node: &Node) -> Option<&str> {
-        self.tenancy(node).former_user(self, node)
+        self.tenures(node).former_user(self, node)
     }
 
     /// Whether a project could not deploy the node before a cleaning.
     pub(crate) fn is_uncleaned_for(&self, node: &Node, project: &str) -> bool {
-        !project.is_empty() && self.tenancy(node).is_uncleaned_for(node, project)
+        !project.is_empty() && self.tenures(node).is_uncleaned_for(node, project)
     }
 
     /// Whether `provide` would leave the machine running from a tenant's data.
     pub(crate) fn needs_power_off(&self, node: &Node) -> bool {
-        self.tenancy(node).may_run_remains(node) && !super::cleaning::is_cleaned(self, node)
+        node.deployment.is_none()
+            && may_be_running(node)
+            && !super::cleaning::is_cleaned(self, node)
     }
 
     /// The reason for which an uncleaned node is refused, with the verbs that open it.

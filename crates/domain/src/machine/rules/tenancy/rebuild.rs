@@ -7,7 +7,6 @@ use crate::model::tenure::{InheritedLabels, Item, Label, Party, Tenure};
 
 /// The origins of a new deployment's parts.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Derivation {
     inherited: Vec<Item>,
     /// The systems whose config drive the order has not given up.
@@ -77,9 +76,7 @@ impl State {
         let requests = self.requests(node).flat_map(|id| [Item::Deployment(id), Item::System(id)]);
         let mut items =
             requests.chain(node.spec.instance_info.keys().cloned().map(Item::InstanceInfo));
-        self.labels_writes()
-            && node.deployment.is_some()
-            && items.any(|it| *self.label(node, &it) != current)
+        node.deployment.is_some() && items.any(|it| *self.label(node, &it) != current)
     }
 
     /// The value of [`Terms::labels`] for an order by a caller with this project.

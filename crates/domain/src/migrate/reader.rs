@@ -1,0 +1,103 @@
+//! A state that is read from a snapshot and events of any feature level.
+
+use super::level_7;
+use crate::machine::{Event, EventRecord, SealedEvent, State, Subject, Tip};
+use crate::model::ids::CommandId;
+use crate::model::{EventHash, FeatureLevel, Timestamp};
+
+/// Folds a history whose events may be of several feature levels. The default is the state before
+/// the first event.
+#[derive(Debug, Clone, Default)]
+pub struct Reader {
+    level: FeatureLevel,
+    pub(super) state: State,
+    /// Empty from level 8 on.
+    old: level_7::Records,
+}
+
+impl Reader {
+    /// Continues from `state` with events of this level. Below level 8, `state` must have no nodes.
+    pub(super) fn at_level(level: FeatureLevel, state: State) -> Self {
+        Self { level, state, old: level_7::Records::default() }
+    }
+
+    /// Reads a snapshot, or the state in a backup.
+    ///
+    /// # Errors
+    /// If the bytes are damaged, or a later version wrote them in a form that this one cannot read.
+    pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
+        let (level, state) = State::decode_any(json)?;
+        let mut reader = Self::at_level(level, state);
+        if level <= level_7::LAST {
+            reader.old = level_7::Records::decode(json)?;
+        }
+        Ok(reader)
+    }
+
+    /// The level of the data. A state without a history has today's.
+    #[must_use]
+    pub const fn level(&self) -> FeatureLevel {
+        if self.state.cluster_id.is_some() { self.level } else { FeatureLevel::CURRENT }
+    }
+
+    /// The last event that was folded.
+    #[must_use]
+    pub const fn tip(&self) -> Tip {
+        self.state.tip
+    }
+
+    /// The number of a subject's events that were folded.
+    #[must_use]
+    pub fn version_of(&self, subject: &Subject) -> u64 {
+        self.state.version_of(subject)
+    }
+
+    /// Folds an event. Whole subjects may be left out, except for the cluster.
+    pub fn fold(&mut self, record: &EventRecord, hash: EventHash) {
+        if let Event::ClusterInitialised { feature_level, .. } = record.event {
+            self.level = feature_level;
+        }
+        if let Event::FeatureLevelRaised { to, .. } = record.event {
+            self.raise(to);
+        }
+        if self.level <= level_7::LAST {
+            self.old.fold(&mut self.state, self.level, record, hash);
+        } else {
+            self.state.evolve_subject(record, hash);
+        }
+        self.state.tip = Tip { revision: record.revision, hash };
+    }
+
+    /// Runs the conversions of the levels up to `to`, in order.
+    fn raise(&mut self, to: FeatureLevel) {
+        if self.level <= level_7::LAST {
+            self.old.raise(&mut self.state, self.level, to);
+        }
+        self.level = to;
+    }
+
+    /// The state in today's form, to be read. Only [`Self::convert`] gives one that may go on.
+    #[must_use]
+    pub fn into_state(mut self) -> State {
+        self.raise(FeatureLevel::CURRENT);
+        self.state
+    }
+
+    /// The state in today's form. Older data also gets the event that records its conversion.
+    #[must_use]
+    pub fn convert(
+        self,
+        id: CommandId,
+        at: Timestamp,
+        actor: &str,
+    ) -> (State, Option<SealedEvent>) {
+        let from = self.level();
+        let mut state = self.into_state();
+        let raised = (from < FeatureLevel::CURRENT).then(|| {
+            state.now = state.now.max(at);
+            let event = Event::FeatureLevelRaised { to: FeatureLevel::CURRENT, from: Some(from) };
+            state.seal(actor, id, Subject::Cluster, event)
+        });
+        (state, raised)
+    }
+}
