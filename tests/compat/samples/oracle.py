@@ -76,7 +76,7 @@ def generate(cluster: Cluster, releases: Sequence[Path], output: Path) -> None:
     level = feature_level(cluster)
     cluster.stop("api")
     found = [fixture for release in releases for fixture in fixtures(release)]
-    write_index(target, [entry for it in found for entry in _record_isolated(cluster.programs, level, target, it)])
+    write_index(target, [entry for it in found for entry in record_isolated(cluster.programs, level, target, it)])
 
 
 def feature_level(cluster: Cluster) -> int:
@@ -96,7 +96,7 @@ def save(reached: Backup, revision: int, target: Path, stem: str) -> dict[str, o
     return {"tip": reached.tip(revision), "reached": reached.tip(reached.header["revision"]), **files}
 
 
-def _record_isolated(programs: Path, level: int, target: Path, fixture: Fixture) -> Any:
+def record_isolated(programs: Path, level: int, target: Path, fixture: Fixture) -> Any:
     with tempfile.TemporaryDirectory() as scratch:
         result = Path(scratch, "entries.json")
 

@@ -1,0 +1,51 @@
+"""From each frozen data directory and backup, the current build reaches the state that 0.4.0 did."""
+
+import json
+import tempfile
+from pathlib import Path
+
+from harness.compare import regressions
+from harness.releases import BIN, FROZEN, ReleaseCase, decompress, read_json
+from samples import oracle
+from test_conversion import LEVEL
+
+ORACLE = FROZEN / "2ab018ff/oracle"
+
+# The fields that depend on the time of the run, and on the number of raises of the level.
+OF_THE_RUN = ("feature_level", "tip", "cluster_version", "converted_at", "now", "outcomes", "outcomes_forgotten_upto")
+
+
+def reported(directory, entry):
+    """The settings and tokens that a member has reported from its files. It does so some time after it starts."""
+    records = decompress((directory / entry["events"]).read_bytes()).splitlines()
+    events = (json.loads(record)["event"] for record in records)
+    return {event["data"]["change"]["key"] for event in events if event["type"] == "cluster.site_changed"}
+
+
+def state_of(directory, entry, late_keys):
+    state = json.loads(decompress((directory / entry["state"]).read_bytes()))
+    # A restore draws its id, and a conductor's lease may end before or after the state is read.
+    state.get("restored", {}).pop("id", None)
+    for conductor in state["conductors"].values():
+        del conductor["online"], conductor["since"], conductor["version"]
+    site = state.get("site", {})
+    for table in "settings", "tokens":
+        site[table] = {key: value for key, value in site.get(table, {}).items() if key not in late_keys}
+    state["site"] = {name: value for name, value in site.items() if value}
+    return {name: value for name, value in state.items() if name not in OF_THE_RUN}
+
+
+class OracleStates(ReleaseCase):
+    def test_conversion_reaches_the_state_of_the_oracle(self):
+        frozen = {(it["release"], it["archive"], it["path"]): it for it in read_json(ORACLE / "index.json")}
+        target = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        fixtures = list(oracle.fixtures(self.frozen))
+        self.assertTrue(fixtures)
+        for fixture in fixtures:
+            with self.subTest(fixture.stem(fixture.paths[0])):
+                for entry in oracle.record_isolated(BIN, LEVEL, target, fixture):
+                    old = frozen[entry["release"], entry["archive"], entry["path"]]
+                    self.assertEqual(entry["tip"], old["tip"])
+                    late_keys = reported(ORACLE, old) | reported(target, entry)
+                    expected, found = state_of(ORACLE, old, late_keys), state_of(target, entry, late_keys)
+                    self.assert_compatible(regressions(expected, found) or regressions(found, expected))
