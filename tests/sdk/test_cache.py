@@ -1,11 +1,11 @@
-"""The node cache across resets, interrupted updates, outages and older servers."""
+"""The node cache across resets, interrupted updates and outages."""
 
 from unittest.mock import patch
 
 from testbed.checks import wait_until
 
 from bessemer import ClientClosed, Refused
-from bessemer.v1.node_pb2 import ListNodesResponse, Node
+from bessemer.v1.node_pb2 import Node
 from bessemer.v1.node_watch_pb2 import WatchNodesResponse
 
 from .clients import SECONDS, ClientCase
@@ -67,15 +67,6 @@ class Cache(ClientCase):
         with self.assertLogs("bessemer", "ERROR"), client.node_cache(on_change=lambda *_: 1 / 0) as cache:
             self.assertTrue(cache.wait_for_change(SECONDS))
             self.assertEqual(cache.nodes(), [A, B])
-
-    def test_cache_lists_until_the_server_is_upgraded(self):
-        self.member.on("ListNodes", ListNodesResponse(nodes=[A])).on("ListNodes", ListNodesResponse(nodes=[B]))
-        cache = self.cache()
-        self.assertTrue(cache.wait_for_change(SECONDS))
-        self.assertEqual(cache.nodes(), [B])
-        self.member.on("WatchNodes", update(1, C, reset=True), hang)
-        self.assertTrue(cache.wait_for_change(SECONDS))
-        self.assertEqual(cache.nodes(), [C])
 
 
 class AsyncCache(Cache):

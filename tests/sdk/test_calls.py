@@ -27,6 +27,14 @@ class Calls(ClientCase):
         self.assertNotEqual(later.command_id, retried.command_id)
         self.assertEqual([REPEAT in it for it in first.metadata + second.metadata], [False, True, False])
 
+    def test_retries_outlast_an_upgrade_of_all_members(self):
+        upgrading = fail(reason="UPGRADING")
+        first = MockMember(self).on("ManageNode", upgrading)
+        second = MockMember(self).on("ManageNode", upgrading).on("ManageNode", pb.Node(version=1))
+        self.assertEqual(self.connect([first.url, second.url]).nodes.ManageNode(pb.NodeVerbRequest()).version, 1)
+        requests = first.requests["ManageNode"] + second.requests["ManageNode"]
+        self.assertEqual([it.command_id for it in requests], 4 * [requests[0].command_id])
+
     def test_permanent_error_is_not_retried(self):
         for code, reason in ("INTERNAL", "STORAGE_FAILED"), ("UNAVAILABLE", "IMAGE_SOURCE_UNREACHABLE"):
             member = MockMember(self).on("GetNode", fail(code, reason)).on("GetNode", pb.Node())

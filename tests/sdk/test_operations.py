@@ -2,9 +2,9 @@
 
 import pickle
 
-from bessemer import OperationFailed, Refused, TimedOut, Unavailable, Unreachable
+from bessemer import OperationFailed, TimedOut, Unavailable, Unreachable
 from bessemer.v1.node_pb2 import GetNodeHealthRequest, NodeOrder
-from bessemer.v1.operation_pb2 import Operation, WatchOperationsRequest, WatchOperationsResponse
+from bessemer.v1.operation_pb2 import Operation
 
 from .clients import ClientCase
 from .mock_member import MockMember, fail, hang
@@ -41,23 +41,13 @@ class Operations(ClientCase):
             self.client.nodes.GetNodeHealth(GetNodeHealthRequest(), timeout=2)
         self.assertEqual(caught.exception.reason, "NO_CONDUCTOR_ONLINE")
 
-    def test_wait_polls_an_older_member(self):
-        self.member.on("WaitOperation", fail("UNIMPLEMENTED")).on("GetOperation", Operation(state="succeeded"))
-        self.assertEqual(self.client.wait_for_operation("id").state, "succeeded")
-
     def test_timeout_of_a_wait_does_not_blame_the_cluster(self):
         self.member.on("WaitOperation", hang)
         with self.assertRaises(TimeoutError) as caught:
             self.client.wait_for_operation("id", timeout=2)
         self.assertNotIsInstance(caught.exception, Unreachable)
 
-    def test_watch_notices_that_removals_are_not_reported(self):
-        self.member.on("WatchOperations", WatchOperationsResponse(), hang)
-        with self.assertRaises(Refused) as caught:
-            next(self.client.operations.WatchOperations(WatchOperationsRequest(report_removed=True)))
-        self.assertEqual(caught.exception.reason, "FILTER_IGNORED")
-
-    def test_failed_service_has_its_reason_and_the_released_base_class(self):
+    def test_failed_service_has_its_reason_and_is_unreachable(self):
         self.member.on("SubmitOrder", fail(reason="NO_IMAGE_CACHE"))
         with self.assertRaises(Unavailable) as caught:
             self.client.nodes.SubmitOrder(NodeOrder())

@@ -40,14 +40,6 @@ class Upload(ClientCase):
         self.pieces(fail("INVALID_ARGUMENT", "INVALID_FIELD"))
         self.assertEqual(len(self.member.requests["BeginUpload"]), 2)
 
-    def test_upload_sends_zeros_to_a_server_without_begin_upload(self):
-        self.member.on("UploadImage", pb.UploadImageResponse())
-        self.client.upload_if_needed(self.path)
-        self.assertEqual(b"".join(it.data for it in self.member.requests["UploadImage"]), CONTENT)
-
-    def test_upload_is_skipped_for_a_server_without_uploads(self):
-        self.assertEqual(self.connect([MockMember(self).url]).upload_if_needed(self.path).source, self.path.as_uri())
-
     def test_upload_rejects_an_empty_file(self):
         self.path.write_bytes(b"")
         self.assertRaisesRegex(ValueError, "is empty", self.client.upload_if_needed, self.path)

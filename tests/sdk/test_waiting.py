@@ -1,9 +1,8 @@
-"""Goals, and waiting for them with and without WatchNodes."""
+"""Goals, and waiting for them."""
 
 import json
 import unittest
 import uuid
-from unittest.mock import patch
 
 from testbed.cluster import REPOSITORY
 
@@ -84,17 +83,13 @@ class Waiting(ClientCase):
         self.member.on("GetNode", fail("NOT_FOUND", "NODE_NOT_FOUND"))
         self.assertRaises(Refused, self.client.wait_for_state, "one", "active", SECONDS)
 
-    @patch("bessemer._core.wait.POLL_SECONDS", 0.01)
-    def test_wait_polls_an_older_server(self):
-        for steps in [fail("UNIMPLEMENTED")], [WatchNodesResponse(), fail("PERMISSION_DENIED")]:
-            member = MockMember(self).on("GetNode", DEPLOYING).on("GetNode", ACTIVE).on("WatchNodes", *steps)
-            self.assertEqual(self.connect([member.url]).wait_for_state("one", "active", SECONDS), ACTIVE)
-            self.assertEqual(member.requests["GetNode"][1].node, ID)
+    def test_wait_raises_the_refusal_of_its_watch(self):
+        self.member.on("WatchNodes", WatchNodesResponse(), fail("PERMISSION_DENIED"))
+        self.assertRaises(Refused, self.client.wait_for_state, "one", "active", SECONDS)
 
-    def test_wait_times_out_when_polling_and_when_watching(self):
-        for _ in range(2):
-            self.assertRaisesRegex(TimeoutError, "`deploying`", self.client.wait_for_state, "one", "active", 0.1)
-            self.member.on("WatchNodes", WatchNodesResponse(), hang)
+    def test_wait_times_out(self):
+        self.member.on("WatchNodes", WatchNodesResponse(), hang)
+        self.assertRaisesRegex(TimeoutError, "`deploying`", self.client.wait_for_state, "one", "active", 0.1)
         self.assertEqual(self.client.wait_for_state("one", "deploying", 0), DEPLOYING)
 
 

@@ -6,7 +6,7 @@ from os import PathLike
 import grpc
 from typing_extensions import Self, Unpack
 
-from ._core import events, history, members, resume, upload, wait
+from ._core import events, history, members, upload, wait
 from ._core.blocking import BlockingTransport, run
 from ._core.caller import Caller
 from ._core.informer import ChangeHandler, Informer
@@ -14,7 +14,6 @@ from .cache import NodeCache
 from .chain import Checkpoint, Verified
 from .errors import NodeFailed
 from .goals import Goal
-from .members import Members as _Members
 from .options import CallOptions, Metadata
 from .streams import Stream
 from .v1.event_pb2 import Event
@@ -39,11 +38,6 @@ from .v1.stubs import (
 )
 
 __all__ = ["Client", "NodeFailed"]
-
-# Names that the first releases had in this module.
-Members = _Members
-LOOK_INTERVAL_SECONDS = wait.POLL_SECONDS
-is_uuid = resume.is_uuid
 
 
 class Client(Services):

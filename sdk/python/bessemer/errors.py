@@ -34,7 +34,7 @@ class Unreachable(Exception):
 class Unavailable(Refused, Unreachable):
     """A member has answered that a service behind it has failed, such as the image caches.
 
-    It is also an `Unreachable`, because releases up to 0.3.0 raised that.
+    It is also an `Unreachable`, because the call was retried and may have taken effect.
     """
 
 

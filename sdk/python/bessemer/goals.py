@@ -67,7 +67,7 @@ def power(expected: PowerState) -> Goal:
 
     is_off = expected == POWER_STATE_OFF
 
-    @_operations.follows(lambda it: _operations.category(it) == ("power_off" if is_off else "power_on"))
+    @_operations.follows(lambda it: it.category == ("power_off" if is_off else "power_on"))
     def goal(node: Node) -> bool:
         status = node.status
         if status.target_power_state:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 import grpc
 
 from ..options import CallOptions, Metadata
-from . import deploy_warnings, filters, status
+from . import deploy_warnings, status
 from .headers import merge, with_actor, with_trace_context
 from .members import Members
 from .retry import Attempts
@@ -66,7 +66,6 @@ class Caller:
                 failure = status.decode(error)
             await attempts.failed(endpoint, failure)
         response = method.response_type.FromString(data)
-        filters.check_applied(request, response)
         deploy_warnings.report(request, response)
         return response
 

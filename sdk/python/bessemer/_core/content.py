@@ -43,12 +43,10 @@ class Content:
         digest = hashlib.sha1(uuid.NAMESPACE_OID.bytes + self._hash.digest(), usedforsecurity=False).digest()
         return str(uuid.UUID(bytes=digest[:16], version=5))
 
-    def read_piece(self, offset: int, limit: int, skips_zeros: bool) -> tuple[bytes, int]:
+    def read_piece(self, offset: int, limit: int) -> tuple[bytes, int]:
         """Returns up to `limit` bytes at `offset`, and the number of zeros to skip after them."""
-        data_end = zeros_end = min(self.size_bytes, offset + limit)
-        if skips_zeros:
-            data_end = self._run_end(offset, data_end, of_zeros=False)
-            zeros_end = self._run_end(data_end, self.size_bytes, of_zeros=True)
+        data_end = self._run_end(offset, min(self.size_bytes, offset + limit), of_zeros=False)
+        zeros_end = self._run_end(data_end, self.size_bytes, of_zeros=True)
         with self._path.open("rb") as file:
             file.seek(offset)
             data = file.read(data_end - offset)

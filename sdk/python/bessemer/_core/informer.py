@@ -7,19 +7,17 @@ from typing import TypeAlias
 from typing_extensions import Self
 
 from ..errors import ClientClosed, Refused, Unreachable
-from ..v1.async_stubs import AsyncNodeServiceStub
-from ..v1.node_pb2 import ListNodesRequest, Node, NodeFilter
+from ..v1.node_pb2 import Node, NodeFilter
 from ..v1.node_watch_pb2 import WatchNodesRequest, WatchNodesResponse
 from . import resume
 from .caller import Caller
-from .status import may_be_unknown_rpc
 from .store import NodeStore
 from .streaming import ResumingStream, open_stream
 from .transport import Method
 
 ChangeHandler: TypeAlias = Callable[[Node | None, Node | None], None]
 
-# The pause after an outage, and between listings from a server without WatchNodes.
+# The pause after an outage.
 RETRY_SECONDS = 2.0
 
 _WATCH_NODES = Method("/bessemer.v1.NodeWatchService/WatchNodes", WatchNodesRequest, WatchNodesResponse)
@@ -76,11 +74,9 @@ class Informer:
         self.check()
         try:
             parts = await self._receive()
-        except BaseException as error:
+        except BaseException:
             self._disconnect()
-            if not (isinstance(error, Refused) and may_be_unknown_rpc(error)):
-                raise
-            parts = await self._list()
+            raise
         self.check()
         changes = self.store.apply(parts)
         resume.advance(self._request, parts[-1])
@@ -105,11 +101,6 @@ class Informer:
             if not part.more:
                 break
         return parts
-
-    async def _list(self) -> list[WatchNodesResponse]:
-        request = ListNodesRequest(filter=self._request.filter, page_size=1000)
-        nodes = [node async for node in AsyncNodeServiceStub(self._caller).iter_nodes(request)]
-        return [WatchNodesResponse(nodes=nodes, reset=True)]
 
     def _disconnect(self) -> None:
         stream, self._stream = self._stream, None

@@ -12,23 +12,12 @@ AnyGoal = TypeVar("AnyGoal", bound=Callable[[Node], bool])
 _ATTRIBUTE = "_follows"
 
 
-def category(operation: Operation) -> str:
-    return operation.category or _legacy_category(operation.kind)
-
-
-def _legacy_category(kind: str) -> str:
-    """Members up to 0.3.0 send only the kind."""
-    if kind in ("power off", "power soft off"):
-        return "power_off"
-    return {"power": "power_on", "set": "setting"}.get(kind.partition(" ")[0], "provision")
-
-
 def is_setting(operation: Operation) -> bool:
-    return category(operation) == "setting"
+    return operation.category == "setting"
 
 
 def is_provisioning(operation: Operation) -> bool:
-    return category(operation) == "provision"
+    return operation.category == "provision"
 
 
 def follows(test: Callable[[Operation], bool]) -> Callable[[AnyGoal], AnyGoal]:

@@ -1,4 +1,4 @@
-"""The errors of blocking streaming RPCs, which are also gRPC's errors, as in the first releases."""
+"""The errors of blocking streaming RPCs, which are also gRPC's errors."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -19,7 +19,7 @@ _BROKEN = {StatusCode.UNKNOWN, StatusCode.INTERNAL, StatusCode.CANCELLED}
 
 
 class UnavailableUntilTimeout(Unavailable, TimedOut):
-    """A service has failed for all of a call's `timeout`. Releases up to 0.3.0 raised `TimedOut`."""
+    """A service has failed for all of a call's `timeout`."""
 
 
 @dataclass(frozen=True)
@@ -60,8 +60,3 @@ def decode(error: RpcError) -> Failure:
     delay = retry.retry_delay.ToTimedelta().total_seconds() if retry.HasField("retry_delay") else None
     # The traceback would form a reference cycle, and so keep a dropped stream open.
     return Failure(error.code(), error.details() or error.code().name, info, delay, error.with_traceback(None))
-
-
-def may_be_unknown_rpc(refusal: Refused) -> bool:
-    """With TLS, an older member denies the RPCs that it does not know."""
-    return refusal.code in (StatusCode.UNIMPLEMENTED, StatusCode.PERMISSION_DENIED)

@@ -7,7 +7,7 @@ import grpc
 
 from ..errors import TimedOut, Unreachable
 from ..options import CallOptions
-from . import filters, resume, status
+from . import resume, status
 from .caller import Caller, prepare
 from .headers import with_trace_context
 from .retry import PAUSE_MIN_SECONDS
@@ -90,7 +90,6 @@ class ResumingStream(Generic[Request, Response]):
             if data is not None:
                 self._is_established = True
                 response = self._method.response_type.FromString(data)
-                filters.check_applied(self._request, response)
                 resume.advance(self._request, response)
                 return response
             failure = _ENDED

@@ -1,7 +1,6 @@
 """Uploads a local image that the image caches cannot read."""
 
 import time
-import uuid
 from collections.abc import Callable
 from copy import deepcopy
 from functools import partial
@@ -22,7 +21,6 @@ from ..v1.image_pb2 import (
 from ..v1.node_pb2 import ImageSpec
 from .caller import Caller
 from .content import BLOCK_BYTES, Content
-from .status import may_be_unknown_rpc
 
 ProgressHandler: TypeAlias = Callable[[int, int], object]
 
@@ -67,13 +65,7 @@ async def _needs_upload(caller: Caller, file: Path) -> bool:
     stat = await caller.members.transport.offload(file.stat)
     request = FindLocalImageRequest(path=str(file), size_bytes=stat.st_size)
     request.modified_at.FromNanoseconds(stat.st_mtime_ns)
-    try:
-        return not (await AsyncImageUploadServiceStub(caller).FindLocalImage(request)).is_readable
-    except Refused as refusal:
-        # An older cluster takes no uploads. Any other caller who is denied cannot deploy either.
-        if may_be_unknown_rpc(refusal):
-            return False
-        raise
+    return not (await AsyncImageUploadServiceStub(caller).FindLocalImage(request)).is_readable
 
 
 async def _find_upload(caller: Caller, image: ImageSpec, content: Content) -> ImageSpec | None:
@@ -93,22 +85,14 @@ async def _send(caller: Caller, content: Content, on_progress: ProgressHandler |
     """Sends the part of the file that the caches lack, and returns the upload's id."""
     uploads, size = AsyncImageUploadServiceStub(caller), content.size_bytes
     begin = BeginUploadRequest(upload_id=content.upload_id, size_bytes=size, data_bytes=content.data_bytes)
-    try:
-        upload_id, offset, is_sized = begin.upload_id, (await uploads.BeginUpload(begin)).offset_bytes, True
-    except Refused as refusal:
-        if not may_be_unknown_rpc(refusal):
-            raise
-        upload_id, offset, is_sized = str(uuid.uuid4()), 0, False
+    upload_id, offset = begin.upload_id, (await uploads.BeginUpload(begin)).offset_bytes
     piece_bytes = BLOCK_BYTES
     while offset < size:
-        data, zeros = await caller.members.transport.offload(partial(content.read_piece, offset, piece_bytes, is_sized))
+        data, zeros = await caller.members.transport.offload(partial(content.read_piece, offset, piece_bytes))
         piece = UploadImageRequest(upload_id=upload_id, offset_bytes=offset, data=data)
         started = time.monotonic()
         try:
-            if is_sized:
-                await uploads.UploadPiece(UploadPieceRequest(piece=piece, zero_bytes=zeros, size_bytes=size))
-            else:
-                await uploads.UploadImage(piece)
+            await uploads.UploadPiece(UploadPieceRequest(piece=piece, zero_bytes=zeros, size_bytes=size))
         except Unreachable:
             if piece_bytes == PIECE_BYTES_MIN or not caller.remaining_seconds():
                 raise

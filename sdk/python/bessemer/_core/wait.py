@@ -3,7 +3,7 @@
 from functools import partial
 
 from .. import goals
-from ..errors import OperationFailed, Refused, TimedOut, Unreachable
+from ..errors import OperationFailed, TimedOut, Unreachable
 from ..options import CallOptions
 from ..v1.async_stubs import AsyncNodeServiceStub, AsyncNodeWatchServiceStub, AsyncOperationServiceStub
 from ..v1.node_pb2 import GetNodeRequest, Node
@@ -11,10 +11,9 @@ from ..v1.node_watch_pb2 import WatchNodesRequest
 from ..v1.operation_pb2 import GetOperationRequest, Operation
 from . import operations
 from .caller import Caller
-from .status import may_be_unknown_rpc
 
-# For servers without WatchNodes.
-POLL_SECONDS = 0.5
+# The pause after an outage.
+RETRY_SECONDS = 0.5
 
 
 async def for_operation(caller: Caller, operation_id: str) -> Operation:
@@ -28,12 +27,7 @@ async def for_operation(caller: Caller, operation_id: str) -> Operation:
             if not caller.remaining_seconds():
                 raise TimeoutError(f"operation {operation_id} has not ended in time") from error
             # The operation outlasts an outage of the members, and so does its wait.
-            await caller.members.transport.sleep(min(POLL_SECONDS, caller.remaining_seconds()))
-        except Refused as refusal:
-            if not may_be_unknown_rpc(refusal):
-                raise
-            await caller.members.transport.sleep(min(POLL_SECONDS, caller.remaining_seconds()))
-            operation = await stub.GetOperation(request)
+            await caller.members.transport.sleep(min(RETRY_SECONDS, caller.remaining_seconds()))
     if operation.state != "succeeded":
         raise OperationFailed(operation)
     return operation
@@ -78,17 +72,8 @@ class _Wait:
         self._operation = node.status.operation.id
 
     async def run(self) -> None:
-        if self._goal(self.node):
-            return
-        try:
+        if not self._goal(self.node):
             await self._watch()
-            return
-        except Refused as refusal:
-            if not may_be_unknown_rpc(refusal):
-                raise
-        while not self._goal(self.node):
-            await self._caller.members.transport.sleep(min(POLL_SECONDS, self._caller.remaining_seconds()))
-            self.node = await _get(self._caller, self._id, self._operation)
 
     def _is_current(self, node: Node) -> bool:
         has_ended = self._operation and self._operation not in node.status.running_operations

@@ -1,22 +1,19 @@
-"""Programs for the first releases, whose streams were gRPC calls, and for the later ones."""
+"""The blocking client's streams as gRPC calls, and their errors as gRPC's errors."""
 
 import copy
 import gc
 import pickle
 import threading
-import uuid
 
 import grpc
 from grpc import StatusCode
 
-import bessemer
 from bessemer import ClientClosed, Refused, Stream, TimedOut, Unreachable
-from bessemer.members import Members, details
+from bessemer._core.status import decode
 from bessemer.v1.cluster_pb2 import BackupRequest, BackupResponse
 from bessemer.v1.event_pb2 import WatchRequest, WatchResponse
 from bessemer.v1.event_pb2_grpc import EventServiceStub
-from bessemer.v1.node_pb2 import GetNodeRequest, Node, NodeVerbRequest
-from bessemer.v1.node_pb2_grpc import NodeServiceStub
+from bessemer.v1.node_pb2 import GetNodeRequest
 
 from .clients import SECONDS, ClientCase
 from .mock_member import MockMember, fail, hang
@@ -46,7 +43,7 @@ class StreamErrors(StreamCase):
         self.assertIs(error.code(), StatusCode.NOT_FOUND)
         self.assertEqual(error.details(), "scripted failure")
         self.assertEqual([it.key for it in error.trailing_metadata()], ["grpc-status-details-bin"])
-        self.assertEqual(details(error).reason, "NODE_NOT_FOUND")
+        self.assertEqual(decode(error).info.reason, "NODE_NOT_FOUND")
         self.assertEqual((error.is_active(), error.cancelled(), error.cancel()), (False, False, False))
 
         self.assertIsInstance(error, Refused)
@@ -99,9 +96,8 @@ class StreamErrors(StreamCase):
 class StreamMethods(StreamCase):
     def test_stream_has_every_method_of_a_grpc_stream(self):
         member = MockMember(self).on("Watch", lambda it: it.send_initial_metadata([("a", "b")]), START, hang)
-        members = Members([member.url], None, None, SECONDS)
-        self.addCleanup(members.close)
-        plain = EventServiceStub(members).Watch(WatchRequest())
+        channel = self.enterContext(grpc.insecure_channel(member.url.removeprefix("http://")))
+        plain = EventServiceStub(channel).Watch(WatchRequest())
         stream = self.connect([member.url]).events.Watch(WatchRequest())
         names = {name for name in set(dir(plain)) - set(dir(Exception)) if not name.startswith("_")}
         self.assertEqual(names - set(dir(stream)), set())
@@ -152,28 +148,3 @@ class StreamMethods(StreamCase):
         self.assertEqual([next(stream), next(stream), stream.is_active()], [START, START, True])
         del stream
         self.assertTrue(cancelled.wait(SECONDS))
-
-
-class MembersChannel(ClientCase):
-    def test_generated_stubs_fail_over(self):
-        first = MockMember(self).on("ManageNode", fail()).on("Watch", START, NOT_FOUND)
-        second = MockMember(self).on("ManageNode", Node(version=1)).on("Watch", START, fail())
-        members = Members([first.url, second.url], None, "t", SECONDS)
-        self.addCleanup(members.close)
-        self.assertEqual(NodeServiceStub(members).ManageNode(NodeVerbRequest()).version, 1)
-        self.assertEqual(first.requests["ManageNode"], second.requests["ManageNode"])
-        self.assertTrue(second.requests["ManageNode"][0].command_id)
-        self.assertEqual(second.metadata[0]["authorization"], "Bearer t")
-        responses = members.follow(lambda: EventServiceStub(members).Watch(WatchRequest()))
-        self.assertEqual([next(responses), next(responses)], [START, START])
-        self.assertRaises(Refused, next, responses)
-
-    def test_retries_end_after_limit_seconds(self):
-        members = Members([MockMember(self).on("GetNode", fail()).url], None, None, 0.1)
-        self.addCleanup(members.close)
-        self.assertRaises(Unreachable, NodeServiceStub(members).GetNode, GetNodeRequest())
-
-    def test_client_module_keeps_its_names(self):
-        self.assertIs(bessemer.client.Members, Members)
-        self.assertEqual(bessemer.client.LOOK_INTERVAL_SECONDS, 0.5)
-        self.assertEqual([bessemer.client.is_uuid(it) for it in (str(uuid.uuid4()), "one")], [True, False])
