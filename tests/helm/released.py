@@ -12,8 +12,8 @@ from upgrade.build import build_commit, resolve_commit
 
 ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "deploy/helm/bessemer"
-COMMITS = {"0.2.0": "93a28b3b", "0.3.0": "37c133d1"}
-PREVIOUS_VERSION = "0.3.0"
+COMMITS = {"0.2.0": "93a28b3b", "0.4.0": "2ab018ff"}
+PREVIOUS_VERSION = "0.4.0"
 
 
 def released_chart(version: str, directory: Path) -> Path:

@@ -53,6 +53,7 @@ def check_values() -> None:
 
     first, second = (output(helm("template", MINIMAL)) for _ in range(2))
     check(first == second and "\nkind: Secret" not in first, "the manifests vary, or hold a Secret")
+    check("helm.sh/hook" not in first, "`kubectl apply` would run the hooks of an upgrade")
     bare = output(helm("template", MINIMAL | {"credentials.generate": False, "admin.enabled": False}))
     check("-credentials" not in bare and "-admin" not in bare, "a disabled part was rendered")
 

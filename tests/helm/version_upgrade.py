@@ -5,19 +5,20 @@ import shlex
 from collections.abc import Iterator
 
 from backups import await_backup, format_version, scheduled_backups
+from control_plane import Json
 from images import VERSION
 from lifecycle import BOOT_URL
 from machine import NAME, NODE, Machine
-from release import MINIMAL, Release, helm
-from released import CHART, PREVIOUS_VERSION, released_chart
+from release import MINIMAL, WAIT_SECONDS, Release, helm
+from released import PREVIOUS_VERSION, released_chart
 from rollouts import repeating
-from testbed.checks import check
+from testbed.checks import check, check_contains
 from testbed.processes import run
-from upgrade.build import working_tree_feature_level
 from workstation import Workstation
 
 
 def version_upgrade(site: Release) -> Iterator[str]:
+    site.kubectl("label", "namespace", site.namespace, "pod-security.kubernetes.io/enforce=restricted")
     site.upgrade(MINIMAL | {"admin.backup.keep": 2}, chart=released_chart(PREVIOUS_VERSION, site.processes.dir))
     await_version(site, PREVIOUS_VERSION)
     machine = Machine(site, BOOT_URL)
@@ -26,8 +27,10 @@ def version_upgrade(site: Release) -> Iterator[str]:
     machine.deploy()
     backup = await_backup(site)
     yield f"install {PREVIOUS_VERSION}, deploy and back up"
-    back_up_with_old_program(site)
-    yield "run the new backup script in the old image"
+    refuse(site, {"image.tag": PREVIOUS_VERSION, "api.imageTag": VERSION}, "the conductor pods would keep")
+    yield "refuse to upgrade only the members"
+    refuse_without_member(site)
+    yield "refuse to upgrade without a member"
 
     upgrade(site)
     machine.version = VERSION
@@ -47,19 +50,23 @@ def version_upgrade(site: Release) -> Iterator[str]:
     yield "add the conductors' volumes, and deploy again"
 
 
-def back_up_with_old_program(site: Release) -> None:
-    """The new chart runs the old image while `image.tag` is pinned."""
-    start = """
-        mkdir /tmp/backups && cd /tmp/backups && touch --date=yesterday scheduled-0.backup
-        KEEP=1 bash -c "$0" >/tmp/backups.log 2>&1 &
-    """
-    site.exec("admin-1", "bash", "-c", start, (CHART / "files/backup.sh").read_text())
+def refuse(site: Release, changes: Json, reason: str) -> None:
+    """The hook must fail for this reason, and restart nothing."""
+    pods = "api-1", "api-2", "conductor-1", "image-cache-1"
+    containers = list(map(site.container_id, pods))
+    result = helm("upgrade", site.values | changes, f"--namespace={site.namespace}", f"--timeout={WAIT_SECONDS}s")
+    check_contains(result.stderr, "pre-upgrade hooks failed", "Helm's error")
+    check_contains(site.kubectl("logs", "job/bessemer-upgrade"), reason, "the hook's log")
+    check(list(map(site.container_id, pods)) == containers, "a refused upgrade has restarted a service")
 
-    def has_only_new_backup() -> bool:
-        names = site.exec("admin-1", "ls", "/tmp/backups").split()
-        return len(names) == 1 and names[0].endswith("Z.backup")
 
-    site.wait(has_only_new_backup, "a backup to replace the old one")
+def refuse_without_member(site: Release) -> None:
+    """A rollout would start at member 3, so only the hook objects to its absence."""
+    site.kubectl("taint", "nodes", "--all", "reserved:NoSchedule")
+    site.delete("pod", "bessemer-api-3")
+    refuse(site, {}, f"member 3 at {site.member_address(3)} does not respond")
+    site.kubectl("taint", "nodes", "--all", "reserved-")
+    site.settle()
 
 
 def upgrade(site: Release) -> None:
@@ -72,15 +79,20 @@ def upgrade(site: Release) -> None:
         fields = [node[key] for key in ("uuid", "provision_state", "power_state", "driver_info", "instance_info")]
         return site.status()["cluster_id"], site.secrets(), scheduled_backups(site), fields
 
-    workstation, before = Workstation(site, "anna", PREVIOUS_VERSION), read_state()
+    def upgrade_backups() -> set[str]:
+        return set(site.exec("admin-1", "find", ".", "-name", f"before-{VERSION}-*.backup").split())
+
+    workstation, before, backups = Workstation(site, "anna", PREVIOUS_VERSION), read_state(), upgrade_backups()
     keys: list[str] = []
     with repeating(write):
         site.upgrade({})
     check(read_state() == before, "the upgrade changed the cluster's id, a Secret, the backups or the node")
     check(site.rest("GET", NODE)["extra"].keys() >= set(keys), "a write during the upgrade was lost")
+    check(len(upgrade_backups() - backups) == 1, "the upgrade did not take one backup")
+    hooks = "--selector=app.kubernetes.io/component=upgrade"
+    left = site.kubectl("get", "jobs,serviceaccounts,roles,rolebindings,configmaps", hooks, "--output=name")
+    check(not left, f"the hooks have left {left}")
     await_version(site, VERSION)
-    level = working_tree_feature_level()
-    site.wait(lambda: site.status()["feature_level"] == level, f"feature level {level}")
     site.cli("doctor")
 
 

@@ -11,11 +11,9 @@ from testbed.vm.ramdisks import Ramdisks
 from upgrade.build import build_commit, programs_of, require_programs, resolve_commit
 
 CACHE = TARGET / "site"
-# The last release whose sites had no host manager.
-OLD_RELEASE = "a985217"
 BUILD_SECONDS = 1800
 # The hosts' disks are in memory. Machines read their settings from the ISO but do not boot it, so
-# the old release's package gets the same one.
+# a release's package gets the same one.
 SMALL_RAMDISK = "--kernel-package", "linux-image-cloud-amd64", "--no-nic-firmware"
 
 
@@ -46,10 +44,10 @@ def package(programs: Path, source: Path = REPOSITORY, name: str = "new") -> Pat
     return directory
 
 
-def old_package() -> Path:
-    """Like `package`, with the programs, units and maintainer scripts of the old release."""
-    programs = build_commit(resolve_commit(OLD_RELEASE))
-    return package(programs, programs.with_name("source"), "old")
+def old_package(release: str) -> Path:
+    """Like `package`, with the programs, units and maintainer scripts of a release."""
+    programs = build_commit(resolve_commit(release))
+    return package(programs, programs.with_name("source"), release)
 
 
 def _contents(directory: Path) -> list[bytes]:

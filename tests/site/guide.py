@@ -20,6 +20,7 @@ PAGES = (
     "guides/security.md",
     "guides/backup-and-restore.md",
     "guides/upgrading.md",
+    "../CHANGELOG.md",
 )
 
 
@@ -39,7 +40,7 @@ INSTALL = Command("apt install ./bessemer_*.deb")
 INIT = Command("bessemer init --address {address:10.0.7.5}")
 ENROLL = Command("bessemer node enroll {bmc:10.0.9.1} --username admin --password-file ./password --name {name:first}")
 DOCTOR = Command("bessemer doctor")
-RESTART_AFTER_UPGRADE = Command("systemctl restart bessemer-api bessemer-image-cache bessemer-conductor")
+UPGRADE = Command("bessemer cluster upgrade")
 START_NATS_AFTER_UPGRADE = Command("bessemer cluster settings nats.url=hosts")
 REMOVE = Command("apt remove bessemer")
 PURGE = Command("apt purge bessemer")

@@ -12,9 +12,10 @@ from pathlib import Path
 
 import artifacts
 import guide
+from compat.harness.releases import NEWEST
 from isolation import run_isolated
 from lab import Inputs, Lab
-from scenarios import day_two, disaster, faults, loss, maintenance, old_site, returning_hosts
+from scenarios import day_two, disaster, faults, loss, maintenance, old_site, returning_hosts, upgrade
 from testbed.cluster import BIN
 
 # scripts/suites.sh assigns each scenario to a shard.
@@ -23,11 +24,14 @@ WITH_HOSTS = {
     "maintenance": maintenance.run,
     "faults": faults.run,
     "loss": loss.run,
-    "upgrade": old_site.run,
+    "upgrade": upgrade.run,
+    "old-site": old_site.run,
     "disaster": disaster.run,
     "returning-hosts": returning_hosts.run,
 }
 SCENARIOS = ["guide", "alerts", *WITH_HOSTS]
+# The release with which a scenario starts. a985217 is the last one without a host manager.
+OLD_RELEASES = {"upgrade": NEWEST, "old-site": "a985217"}
 
 
 def main() -> int:
@@ -60,7 +64,7 @@ def _passes(name: str) -> bool:
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir(parents=True)
     try:
-        old = artifacts.old_package() if name == "upgrade" else None
+        old = artifacts.old_package(OLD_RELEASES[name]) if name in OLD_RELEASES else None
         inputs = Inputs(artifacts.root_file_system(), artifacts.package(BIN), old, logs)
     except Exception:
         traceback.print_exc()

@@ -3,7 +3,6 @@
 import fcntl
 import json
 import os
-import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -60,15 +59,6 @@ def build_working_tree() -> Path:
     programs = BUILDS / "working-tree"
     _cargo_build(REPOSITORY, [], {}, programs)
     return programs
-
-
-def working_tree_feature_level() -> int:
-    """Returns the highest feature level that the working tree supports."""
-    path = REPOSITORY / "crates/domain/src/model/feature.rs"
-    match = re.search(r"const SUPPORTED: Self = Self\((\d+)\)", path.read_text())
-    if not match:
-        raise Failure(f"cannot find FeatureLevel::SUPPORTED in {path}; pass --feature-level")
-    return int(match[1])
 
 
 def programs_of(source: Path) -> tuple[str, ...]:

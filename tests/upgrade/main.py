@@ -1,80 +1,85 @@
-"""Tests a rolling upgrade under load from an older commit to the working tree.
+"""Tests upgrades from the last release to the working tree, or measures their pause.
 
-Runs three members, two conductors and an image cache on loopback. The programs of the older commit
-are cached in target/upgrade. After a failure, the logs and data directories are kept. If
-BESSEMER_BIN is set, it holds the programs of the working tree, which is then not built.
+Each case runs three members, a conductor, an image cache and NATS on loopback. The programs of the
+release are cached in target/upgrade. After a failure, the logs and data directories are kept.
 """
 
 import argparse
 import os
+import random
 import shutil
 import sys
 import tempfile
 import time
+import traceback
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
+import benchmark
 import build
-from cluster import RollingCluster
-from compat.harness.releases import RELEASES
-from scenario import Scenario
+from cases import CASES
+from cluster import Site
+from compat.harness.releases import NEWEST
 from testbed.checks import Failure
 from testbed.cluster import BIN
-from testbed.processes import kill_descendants
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/upgrade-test", description=__doc__)
-    parser.add_argument("commit", nargs="?", default=RELEASES[-1], metavar="COMMIT", help="default: the newest release")
-    parser.add_argument("--old-bin", type=Path, metavar="DIR", help="use these programs instead of building COMMIT")
+    parser.add_argument("cases", nargs="*", metavar="CASE", help=f"{', '.join(CASES)}; default: all")
+    parser.add_argument("--old-bin", type=Path, metavar="DIR", help="use these programs, and do not build the release")
     parser.add_argument(
-        "--new-bin", type=Path, metavar="DIR", help="use these programs instead of building the working tree"
+        "--new-bin",
+        type=Path,
+        default=BIN if os.environ.get("BESSEMER_BIN") else None,
+        metavar="DIR",
+        help="use these programs, and do not build the working tree (default: $BESSEMER_BIN)",
     )
-    parser.add_argument(
-        "--feature-level",
-        type=int,
-        metavar="N",
-        help="the level that the cluster must reach (default: the working tree's; not checked with --new-bin)",
-    )
-    return parser.parse_args()
+    parser.add_argument("--seed", type=int, default=random.randrange(1 << 32), help="for the choice of kills")
+    parser.add_argument("--benchmark", action="store_true", help="measure the pause, instead of running cases")
+    parser.add_argument("--nodes", type=int, default=10_000, metavar="N", help="for --benchmark (default: 10000)")
+    arguments = parser.parse_args()
+    if unknown := sorted(set(arguments.cases) - set(CASES)):
+        parser.error(f"unknown case: {', '.join(unknown)}")
+    if arguments.benchmark and (arguments.cases or not (arguments.old_bin and arguments.new_bin)):
+        parser.error("--benchmark takes no case, and needs release builds in --old-bin and --new-bin")
+    return arguments
 
 
-def run_upgrade(old: Path, new: Path, expected_level: int | None) -> None:
-    for programs in (old, new):
-        build.require_programs(programs)
-    started = time.monotonic()
-    home = Path(tempfile.mkdtemp(prefix="bessemer-upgrade-"))
+def passes(name: str, case: Callable[[Site], None], old: Path, new: Path) -> bool:
+    started, home = time.monotonic(), Path(tempfile.mkdtemp(prefix="bessemer-upgrade-"))
     try:
-        with RollingCluster(old, new, home) as cluster:
-            Scenario(cluster).run(expected_level)
-            leaked = kill_descendants()
-        if leaked:
-            raise Failure("\n".join(["processes were still running after the cluster stopped:", *leaked]))
-    except BaseException:
-        print(f"logs and data are in {home}", file=sys.stderr)
-        raise
+        with Site(old, new, home) as site:
+            site.start_old()
+            case(site)
+            site.check_servers()
+    except Exception:
+        traceback.print_exc()
+        print(f"upgrade: {name}: FAILED; logs and data are in {home}")
+        return False
     shutil.rmtree(home)
-    print("processes      none exited unexpectedly, none left running")
-    print(f"PASSED in {time.monotonic() - started:.0f} s")
+    print(f"upgrade: {name}: ok, {time.monotonic() - started:.0f} s")
+    return True
 
 
 def main() -> int:
     arguments = parse_arguments()
     try:
-        level = arguments.feature_level
-        if level is None and not arguments.new_bin:
-            level = build.working_tree_feature_level()
-        commit = "" if arguments.old_bin else build.resolve_commit(arguments.commit)
-        # The working tree comes first, so that the older commit can reuse its dependencies.
-        new = arguments.new_bin or (BIN if os.environ.get("BESSEMER_BIN") else build.build_working_tree())
-        old = arguments.old_bin or build.build_commit(commit)
-        run_upgrade(old.resolve(), new.resolve(), level)
+        # The working tree comes first, so that the release can reuse its dependencies.
+        new = (arguments.new_bin or build.build_working_tree()).resolve()
+        old = (arguments.old_bin or build.build_commit(build.resolve_commit(NEWEST))).resolve()
+        for programs in old, new:
+            build.require_programs(programs)
     except Failure as failure:
         print(f"FAILED: {failure}", file=sys.stderr)
         return 1
-    except KeyboardInterrupt:
-        print("interrupted", file=sys.stderr)
-        return 130
-    return 0
+    if arguments.benchmark:
+        return 0 if passes("benchmark", partial(benchmark.measure, nodes=arguments.nodes), old, new) else 1
+    print(f"upgrade: seed {arguments.seed}")
+    random.seed(arguments.seed)
+    results = [passes(name, CASES[name], old, new) for name in arguments.cases or CASES]
+    return 0 if all(results) else 1
 
 
 if __name__ == "__main__":

@@ -67,7 +67,7 @@ api:
 
   # The remaining keys also exist under `conductor` and `imageCache`.
 
-  # Overrides image.tag, to upgrade one component at a time.
+  # Overrides image.tag, as for an image with another ramdisk. All images must have one version.
   imageTag: ""
   # More keys of the configuration file; see docs/reference/configuration.md.
   config: {}
@@ -99,10 +99,11 @@ imageCache:
     requests: {cpu: 100m, memory: 256Mi}
   antiAffinity: preferred
 
-# A pod with the `bessemer` command and an administrator's certificate. It also makes backups.
+# A pod with the `bessemer` command and an administrator's certificate. It also makes backups, and its
+# volume gets the one before each upgrade.
 admin:
   enabled: true
-  # An interval of 0 disables backups. `compress` needs an image of version 0.4.0 or later.
+  # An interval of 0 disables backups.
   backup: {intervalMinutes: 720, keep: 14, compress: false}
   storage: {size: 10Gi, className: ""}
   resources:

@@ -43,7 +43,7 @@ def _the_leader_reboots(lab: Lab) -> None:
     before = hosts.node_counts(lab)
     other, _, host = sorted(before, key=before.__getitem__)
     host.shell(f"bessemer cluster transfer-leader {host.id}")
-    with _writing(other):
+    with writing(other):
         host.follow(guide.PREPARE_REBOOT, id=host.id)
         check(int(other.query("cluster status")["status"]["leader_id"]) != host.id, f"{host} still leads")
         check_equal(hosts.node_counts(lab)[host], 0, f"nodes of {host}")
@@ -56,7 +56,7 @@ def _the_leader_reboots(lab: Lab) -> None:
 
 def _a_reinstalled_package_starts_its_services(lab: Lab) -> None:
     host, other = lab.hosts[:2]
-    with _writing(other):
+    with writing(other):
         host.follow(guide.REMOVE)
         check_equal({host.unit(service) for service in hosts.SERVICES}, {"inactive"}, "units after the removal")
         lab.install(host, lab.inputs.package)
@@ -87,7 +87,7 @@ def _move(lab: Lab) -> None:
 
 
 @contextmanager
-def _writing(host: Host) -> Iterator[None]:
+def writing(host: Host) -> Iterator[None]:
     """Writes in the background. No write may fail or be lost."""
     stop = threading.Event()
 

@@ -1,4 +1,4 @@
-"""Three hosts of the old release are upgraded, with no file edited."""
+"""Three hosts of the last release without a host manager are upgraded, with no file edited."""
 
 import json
 import shutil
@@ -8,6 +8,8 @@ from checks import boot, credentials, events, hosts, machines, monitoring
 from lab import Lab, check_equal, eventually
 from testbed.checks import check
 
+from .upgrade import install, upgrade
+
 
 def run(lab: Lab) -> None:
     with lab.step("set up three hosts with the old release"):
@@ -15,15 +17,15 @@ def run(lab: Lab) -> None:
         first = lab.hosts[0]
         before = events.history(first)
 
-    for host in lab.hosts:
-        with lab.step(f"upgrade {host}"):
-            member = host.unit("api", "MainPID")
-            lab.install(host, lab.inputs.package)
-            check_equal(host.unit("api", "MainPID"), member, "the member's process after the installation")
-            check_equal((host.unit("host"), host.unit("host", "UnitFileState")), ("active", "enabled"), "the manager")
-            host.follow(guide.RESTART_AFTER_UPGRADE)
-            hosts.all_members_vote(lab)
-            machines.the_pinned_image_deploys(lab)
+    with lab.step("upgrade"):
+        for host in lab.hosts:
+            install(lab, host)
+        upgrade(lab)
+        # The old agent did not read the ids of simulated disks, so nothing identifies the root disks yet.
+        for server in lab.servers:
+            hint = f"--reset root-disk --root-device serial={server.disks['root'].serial}"
+            first.shell(f"bessemer node rebuild {server.node} --image {machines.GOLDEN} {hint} --wait")
+        machines.the_pinned_image_deploys(lab)
 
     with lab.step("the hosts, the history and the old token are there"):
         hosts.all_hosts_know_each_other(lab)

@@ -103,6 +103,15 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
+{{/* The variables with which `bessemer` logs in, given the Secret admin-tls. */}}
+{{- define "bessemer.adminLogin" -}}
+- name: BESSEMER_API
+  value: {{ (include "bessemer.components" . | fromYaml).api.urls | join "," | quote }}
+- {name: BESSEMER_CA_FILE, value: /etc/bessemer/secrets/ca.pem}
+- {name: BESSEMER_CERTIFICATE_FILE, value: /etc/bessemer/secrets/admin-admin.pem}
+- {name: BESSEMER_KEY_FILE, value: /etc/bessemer/secrets/admin-admin-key.pem}
+{{- end }}
+
 {{/* Argument: a `storage` value. */}}
 {{- define "bessemer.claim" -}}
 volumeClaimTemplates:

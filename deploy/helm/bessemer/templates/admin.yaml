@@ -52,11 +52,7 @@ spec:
           args: [sleep, infinity]
           {{- end }}
           env:
-            - name: BESSEMER_API
-              value: {{ (include "bessemer.components" . | fromYaml).api.urls | join "," | quote }}
-            - {name: BESSEMER_CA_FILE, value: /etc/bessemer/secrets/ca.pem}
-            - {name: BESSEMER_CERTIFICATE_FILE, value: /etc/bessemer/secrets/admin-admin.pem}
-            - {name: BESSEMER_KEY_FILE, value: /etc/bessemer/secrets/admin-admin-key.pem}
+            {{- include "bessemer.adminLogin" . | nindent 12 }}
             - {name: INTERVAL_MINUTES, value: {{ quote $backup.intervalMinutes }}}
             - {name: KEEP, value: {{ quote $backup.keep }}}
             - {name: COMPRESS, value: {{ $backup.compress | default false | quote }}}
