@@ -40,6 +40,7 @@ suite chaos full-1 programs "ten minutes of faults on real processes" scripts/ch
 
 # Releases.
 suite upgrade full-2 programs "upgrades from the last release: under load, host by host, after crashes, and back" scripts/upgrade-test
+suite cuts full-2 programs "crashed sites of every release, with their events cut at each block" "BESSEMER_ALL_CUTS=1 scripts/python-tests tests/compat/test_cuts.py"
 suite freeze full-2 programs "a trial freeze of the working tree" "tests/compat/freeze.py \"\$BESSEMER_BIN\" --trial"
 suite release-files full-2 programs "the files of a release, and the hosted workflows" tests/release/run
 suite package full-2 programs "Getting started, from the Debian package to SSH on a virtual machine" tests/first-hour/run

@@ -1,6 +1,7 @@
 """A crash can end the event files at any block, or inside one. The log then supplies the rest."""
 
 import json
+import os
 import shutil
 
 from harness.cluster import Cluster
@@ -9,6 +10,9 @@ from harness.releases import ReleaseCase, read_json
 
 # This member has no snapshot, so none of its events was synced.
 MEMBER = "api-3"
+
+# The suite `cuts` tries every block. Otherwise these are counted from the end.
+SAMPLE = (1, 2, 3, 10, 30)
 
 
 def blocks(content):
@@ -45,7 +49,8 @@ class Cuts(ReleaseCase):
         _, _, written = self.recover(cluster, len(content))
         self.assertGreater(len(written), 10)
         # The first block has the event that founds the cluster, which no crash loses after the first seconds.
-        for start, end in list(blocks(content))[1:]:
+        later = list(blocks(content))[1:]
+        for start, end in later if os.environ.get("BESSEMER_ALL_CUTS") else [later[-it] for it in SAMPLE]:
             for length in start, (start + end) // 2:
                 with self.subTest(length=length):
                     before, after, found = self.recover(cluster, length)
