@@ -5,7 +5,7 @@ import tempfile
 from pathlib import Path
 
 from harness.compare import regressions
-from harness.releases import BIN, FROZEN, ReleaseCase, decompress, read_json
+from harness.releases import BIN, FROZEN, ReleaseCase, before, decompress, read_json
 from samples import oracle
 from test_conversion import LEVEL
 
@@ -35,6 +35,16 @@ def state_of(directory, entry, late_keys):
     return {name: value for name, value in state.items() if name not in OF_THE_RUN}
 
 
+def allow_for_the_order(entry, expected, found):
+    """0.4.0 restored first and raised the level later. Today the conversion comes first."""
+    if entry["opened_by"] == "recover":
+        # The backup that a recovery writes ends with the conversion's event.
+        expected["restored"]["from_revision"] += 1
+    if entry["opened_by"] == "restore" and entry["release"] in before("37c133d1"):
+        # Below level 7, a restore forgot the last rotation of the authority.
+        found["site"].pop("earlier_authority_rotation", None)
+
+
 class OracleStates(ReleaseCase):
     def test_conversion_reaches_the_state_of_the_oracle(self):
         frozen = {(it["release"], it["archive"], it["path"]): it for it in read_json(ORACLE / "index.json")}
@@ -48,4 +58,5 @@ class OracleStates(ReleaseCase):
                     self.assertEqual(entry["tip"], old["tip"])
                     late_keys = reported(ORACLE, old) | reported(target, entry)
                     expected, found = state_of(ORACLE, old, late_keys), state_of(target, entry, late_keys)
+                    allow_for_the_order(entry, expected, found)
                     self.assert_compatible(regressions(expected, found) or regressions(found, expected))
