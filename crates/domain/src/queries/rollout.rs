@@ -48,7 +48,7 @@ pub fn waiting_on(state: &State, rollout: &Rollout) -> Option<WaitingOn> {
     let Some(node) = rollout.in_flight.iter().find_map(|id| state.node(*id)) else {
         let what = if rollout.standing == Standing::Running {
             releases(state, rollout)
-                .unwrap_or_else(|| "the release of its nodes after a restore".to_owned())
+                .unwrap_or_else(|| "the release of its held nodes".to_owned())
         } else {
             format!("somebody to resume or abort it: it is {}", rollout.standing.as_str())
         };

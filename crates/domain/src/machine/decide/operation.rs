@@ -202,7 +202,7 @@ impl Change<'_> {
         self.events.iter().find_map(|event| match event {
             Event::PowerChanged { .. } => Some(succeeded()),
             Event::PowerFailed { message } => Some(OperationResult::new(Ending::Failed, message)),
-            Event::HoldReleased { .. } => Some(cancelled_by_restore()),
+            Event::HoldReleased { .. } => Some(cancelled_by_release()),
             _ => None,
         })
     }
@@ -224,7 +224,7 @@ impl Change<'_> {
             {
                 Some(OperationResult::new(Ending::Failed, message))
             }
-            Event::HoldReleased { .. } => Some(cancelled_by_restore()),
+            Event::HoldReleased { .. } => Some(cancelled_by_release()),
             _ => None,
         });
         Some(result.unwrap_or_else(|| superseded(kind, later)))
@@ -246,8 +246,8 @@ fn succeeded() -> OperationResult {
     OperationResult::new(Ending::Succeeded, "")
 }
 
-fn cancelled_by_restore() -> OperationResult {
-    OperationResult::new(Ending::Aborted, "the request was cancelled after a restore")
+fn cancelled_by_release() -> OperationResult {
+    OperationResult::new(Ending::Aborted, "the request was cancelled when its hold was released")
 }
 
 fn superseded(kind: &OperationKind, by: Option<&Order>) -> OperationResult {
