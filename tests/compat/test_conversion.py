@@ -1,9 +1,10 @@
 """The current build converts a release's data once, and refuses a log whose events are missing."""
 
+import json
 import shutil
 
 from harness.cluster import Cluster, Level5Cluster, toml_document
-from harness.history import revision_of, stored_events
+from harness.history import blocks, revision_of, stored_events
 from harness.releases import ReleaseCase, read_json
 from samples.oracle import feature_level
 
@@ -52,3 +53,33 @@ class MissingEvents(ReleaseCase):
         self.assertNotEqual(result.returncode, 0)
         self.assertIn(REMEDY, result.stderr)
         self.assertEqual([file.name for file, old in written.items() if not file.read_bytes().startswith(old)], [])
+
+
+class OlderEventFiles(ReleaseCase):
+    """After an orderly stop, the log's last commands have no effect if their events are not stored."""
+
+    def test_commands_without_events_are_saved_and_reported(self):
+        cluster = self.enterContext(Cluster())
+        cluster.unpack(self.frozen / "data.tar.zst")
+        directory = cluster.dir / "member"
+        whole = stored_events(directory)
+        shutil.rmtree(directory / "index")
+        file = max(directory.glob("events/*"))
+        content = file.read_bytes()
+        start, _ = list(blocks(content))[-1]
+        file.write_bytes(content[:start])
+        lost = {it["command_id"] for it in whole[len(stored_events(directory)) :]}
+        self.assertTrue(lost)
+
+        cluster.start("api")
+        cluster.wait_until(lambda: feature_level(cluster) == LEVEL, f"feature level {LEVEL}")
+        saved = directory / "unapplied-commands.jsonl"
+        self.assertLessEqual(lost, {json.loads(line)["command"]["id"] for line in saved.read_text().splitlines()})
+        self.assertIn(saved.name, self.findings(cluster))
+        saved.unlink()
+        self.assertNotIn(saved.name, self.findings(cluster))
+
+    def findings(self, cluster):
+        found = cluster.run("bessemer", "doctor", env=cluster.client_env).stdout
+        self.assertIn("members", found)
+        return found

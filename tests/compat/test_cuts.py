@@ -5,7 +5,7 @@ import os
 import shutil
 
 from harness.cluster import Cluster
-from harness.history import BLOCK_HEADER, MAGIC, stored_events
+from harness.history import blocks, stored_events
 from harness.releases import ReleaseCase, read_json
 
 # This member has no snapshot, so none of its events was synced.
@@ -13,18 +13,6 @@ MEMBER = "api-3"
 
 # The suite `cuts` tries every block. Otherwise these are counted from the end.
 SAMPLE = (1, 2, 3, 10, 30)
-
-
-def blocks(content):
-    """Yields the start and the end of each block."""
-    start = len(MAGIC)
-    while start + BLOCK_HEADER.size <= len(content):
-        length, _, count, _ = BLOCK_HEADER.unpack_from(content, start)
-        if not count:
-            return
-        end = start + BLOCK_HEADER.size + length
-        yield start, end
-        start = end
 
 
 class Cuts(ReleaseCase):

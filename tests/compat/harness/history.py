@@ -3,6 +3,7 @@
 import json
 import struct
 import zlib
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,18 @@ MAGIC = b"BSMREVT1"
 BLOCK_HEADER = struct.Struct(">IQII")
 # A body has a format byte and a length before its zstd frame, which starts with two hashes.
 FRAME_OFFSET, HASHES_BYTES = 5, 64
+
+
+def blocks(content: bytes) -> Iterator[tuple[int, int]]:
+    """Yields the start and the end of each block of an event file."""
+    start = len(MAGIC)
+    while start + BLOCK_HEADER.size <= len(content):
+        length, _, count, _ = BLOCK_HEADER.unpack_from(content, start)
+        if not count:
+            return
+        end = start + BLOCK_HEADER.size + length
+        yield start, end
+        start = end
 
 
 def stored_events(data_dir: Path) -> list[Any]:
