@@ -47,8 +47,7 @@ fn releases(state: &State, rollout: &Rollout) -> Option<String> {
 pub fn waiting_on(state: &State, rollout: &Rollout) -> Option<WaitingOn> {
     let Some(node) = rollout.in_flight.iter().find_map(|id| state.node(*id)) else {
         let what = if rollout.standing == Standing::Running {
-            releases(state, rollout)
-                .unwrap_or_else(|| "the release of its held nodes".to_owned())
+            releases(state, rollout).unwrap_or_else(|| "the release of its held nodes".to_owned())
         } else {
             format!("somebody to resume or abort it: it is {}", rollout.standing.as_str())
         };
