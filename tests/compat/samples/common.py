@@ -5,8 +5,9 @@ import random
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-from harness import web
+from harness import outputs, web
 from harness.cluster import ORIGIN, Cluster, url
+from harness.history import revision_of, stored_events
 from harness.processes import wait_until
 
 MIB = 1 << 20
@@ -42,9 +43,24 @@ def stop_conductor(cluster: Cluster) -> None:
     wait_until(lambda: not cluster.has_conductor(), "the conductor to be offline")
 
 
+def kill_member(cluster: Cluster) -> None:
+    """Kills the member once its events are stored, because an orderly stop would take a snapshot."""
+    revision = revision_of(outputs.chain_tip(cluster))
+
+    def is_stored() -> bool:
+        return any(it["revision"] == revision for it in stored_events(cluster.dir / "member"))
+
+    wait_until(is_stored, f"event {revision} to be stored")
+    cluster.crash("api")
+
+
+def require_no_snapshot(data_dir: Path) -> None:
+    if list(data_dir.glob("snapshot-*")):
+        raise RuntimeError(f"{data_dir} has a snapshot, so opening it would not read all events and commands")
+
+
 def pack_log(cluster: Cluster, archive: Path, *others: str) -> None:
-    """Stops the member and packs its directory, whose commands must all be replayed on start."""
-    cluster.stop("api")
-    if list(cluster.dir.glob("member/snapshot-*")):
-        raise RuntimeError("the member took a snapshot, so opening its directory would not replay the commands")
+    """Ends the member and packs its directory, which has the log and the events, but no snapshot."""
+    kill_member(cluster)
+    require_no_snapshot(cluster.dir / "member")
     cluster.pack(archive, "member", *others)

@@ -26,7 +26,7 @@ from harness.processes import wait_until
 from harness.releases import write_json
 
 from . import devices
-from .common import IMAGE, IMAGE_SHA256, IMAGE_URL, MIB, await_state, stop_conductor
+from .common import IMAGE, IMAGE_SHA256, IMAGE_URL, MIB, await_state, kill_member, require_no_snapshot, stop_conductor
 from .stored_data import ACTIVE, AVAILABLE, WRONG_IMAGE, Fleet
 
 # The image cache defers the raw digest of an image of at least this size.
@@ -258,7 +258,7 @@ class Sample:
             write_json(target / history / f"{name}.json", value)
         tip = outputs.chain_tip(cluster)
         write_json(target / history / "facts.json", {"tip": tip})
-        cluster.stop("api")
+        kill_member(cluster)
         shutil.copytree(cluster.dir / "member", cluster.dir / history / "log")
         cluster.start("api", image_caches=[])
         self.run("cluster snapshot")
@@ -309,7 +309,8 @@ def generate(cluster: Cluster, output: Path) -> None:
         wait_until(lambda: sample.raw_digest("digested"), "the raw digest to be recorded")
 
         # A member without image caches does not learn of the next digest.
-        cluster.stop("conductor", "api")
+        cluster.stop("conductor")
+        kill_member(cluster)
         cluster.start("api", image_caches=[])
         cluster.start("conductor", fake=sample.fake)
         entry_file, entry = sample.deploy_with_deferred_digest(deferred)
@@ -328,9 +329,7 @@ def generate(cluster: Cluster, output: Path) -> None:
     cluster.stop("image-cache")
     # As if the cache had stopped before it finished the digest.
     entry_file.write_bytes(entry)
-    log = cluster.dir / "original/log"
-    if list(log.glob("snapshot-*")):
-        raise RuntimeError("the member took a snapshot, so opening its directory would not replay the commands")
+    require_no_snapshot(cluster.dir / "original/log")
     shutil.rmtree(cluster.dir / "machines")
     (cluster.dir / "original/machines").rename(cluster.dir / "machines")
     facts = {"image_bytes": len(IMAGE), "image_sha256": IMAGE_SHA256, "deferred_sha256": deferred_digest}

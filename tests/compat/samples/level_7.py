@@ -24,7 +24,7 @@ from harness.releases import write_json
 from harness.sealed import PROJECTS, SealedCluster
 
 from . import devices
-from .common import IMAGE, IMAGE_SHA256, IMAGE_URL, MIB, await_state, origin, stop_conductor
+from .common import IMAGE, IMAGE_SHA256, IMAGE_URL, MIB, await_state, kill_member, origin, require_no_snapshot, stop_conductor
 from .stored_data import AVAILABLE, WRONG_IMAGE, Fleet
 
 # Projects cannot use the names of images.
@@ -252,9 +252,8 @@ class Sample:
         """Records the outputs, saves the history in its three forms, and returns the chain tip."""
         cluster = self.cluster
         tip = outputs.chain_tip(cluster)
-        cluster.stop("api")
-        if list(cluster.dir.glob("member/snapshot-*")):
-            raise RuntimeError("the member took a snapshot, so opening its directory would not replay the commands")
+        kill_member(cluster)
+        require_no_snapshot(cluster.dir / "member")
         shutil.copytree(cluster.dir / "member", cluster.dir / "log")
         cluster.start("api")
         # The restart has dropped what is not stored, such as the progress of a boot.

@@ -1,5 +1,8 @@
-"""Generates data.tar.zst and expected/: a data directory with every kind of resource, partly in a snapshot and partly
-in the log only, with its backup, event export, image cache, key ring and simulated machines."""
+"""Generates data.tar.zst and expected/: a data directory with every kind of resource, with its backup, event export,
+image cache, key ring and simulated machines.
+
+In releases that take no snapshot at a stop, the snapshot has only a part of the resources.
+"""
 
 import hashlib
 import itertools

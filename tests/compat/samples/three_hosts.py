@@ -1,6 +1,6 @@
 """Generates three-hosts/: a site that has grown to three hosts, with tokens and rotated keys.
 
-The first host has a snapshot, and the others have all commands in their logs. retired.tar.zst has
+In releases that take no snapshot at a stop, only the first host has one. retired.tar.zst has
 a fourth host twice: `outdated` from before the rotations, and `retired` from after its retirement.
 """
 

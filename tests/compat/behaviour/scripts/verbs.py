@@ -404,6 +404,7 @@ def cluster(lab: Lab) -> None:
         *("context save here", "context use here", "context list", "context delete here", "context use absent"),
         *("event verify", f"event verify --against {'0' * 64}@1", "event export events.jsonl"),
         *("event verify --file events.jsonl", "event replay events.jsonl", "cluster backup backup"),
+        "cluster upgrade --dry-run",
     ):
         case(command)
     for command in ("", " cleaning.minimum_level=clear", " --unset cleaning.minimum_level", " unknown=1"):
