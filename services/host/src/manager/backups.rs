@@ -109,20 +109,21 @@ pub(super) fn list(directory: &Path, suffix: &str) -> Vec<Backup> {
         let name = entry.file_name().into_string().ok().filter(|it| it.ends_with(suffix))?;
         let file = File::open(entry.path()).ok()?;
         let written_at = file.metadata().ok()?.modified().ok()?;
-        let (revision, hosts) = read_header(file).unwrap_or_else(|| (NO_HEADER, BTreeMap::new()));
-        Some(Backup { revision, name, written_at, hosts })
+        let (revision, hosts, is_of_other_version) =
+            read_header(file).unwrap_or_else(|| (NO_HEADER, BTreeMap::new(), false));
+        Some(Backup { revision, name, written_at, hosts, is_of_other_version })
     };
     fs::read_dir(directory).into_iter().flatten().flatten().filter_map(read).collect()
 }
 
-/// A backup's revision and hosts.
-fn read_header(file: File) -> Option<(u64, BTreeMap<u64, IpAddr>)> {
+/// A backup's revision and hosts, and whether another version has made it.
+fn read_header(file: File) -> Option<(u64, BTreeMap<u64, IpAddr>, bool)> {
     let header = BufReader::new(file.take(HEADER_BYTES_MAX)).lines().next()?.ok()?;
     let header: serde_json::Value = serde_json::from_str(header.trim_end()).ok()?;
     let members: Vec<(u64, BTreeMap<String, String>)> =
         serde_json::from_value(header["members"].clone()).ok()?;
     let hosts = hosts_among(members.iter().filter_map(|it| Some((it.0, it.1.get("address")?))));
-    Some((header["revision"].as_u64()?, hosts))
+    Some((header["revision"].as_u64()?, hosts, header["software"] != env!("CARGO_PKG_VERSION")))
 }
 
 /// Returns the time of the new backup.

@@ -15,6 +15,8 @@ pub(crate) struct Backup {
     pub(crate) name: String,
     pub(crate) written_at: SystemTime,
     pub(crate) hosts: BTreeMap<u64, IpAddr>,
+    /// Whether a member of another version than this program's has made it.
+    pub(crate) is_of_other_version: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -36,11 +38,14 @@ pub(crate) fn is_due(backups: &[Backup], interval: Duration, now: SystemTime) ->
     ages.min().flatten().is_none_or(|age| age >= interval + TOLERANCE)
 }
 
-/// The fate of the `earlier` backups after a new one, which counts towards `keep`.
+/// The fate of the `earlier` backups after a new one, which counts towards `keep`. The last one
+/// of another version stays in addition, because only it leads back from an upgrade.
 pub(crate) fn cleanup(mut earlier: Vec<Backup>, new: SystemTime, keep: usize) -> Vec<Cleanup> {
     earlier.sort();
     let surplus = earlier.len().saturating_sub(keep.saturating_sub(1));
-    let mut steps: Vec<_> = earlier.drain(..surplus).map(|it| Cleanup::Remove(it.name)).collect();
+    let way_back = earlier.iter().rfind(|it| it.is_of_other_version).map(|it| it.name.clone());
+    let removed = earlier.extract_if(..surplus, |it| way_back.as_ref() != Some(&it.name));
+    let mut steps: Vec<_> = removed.map(|it| Cleanup::Remove(it.name)).collect();
     let is_taken = |at| earlier.iter().any(|it| it.name.starts_with(&timestamp(at)));
     let mut next_name = timestamp(new);
     let mut next_at = new;
@@ -79,6 +84,7 @@ mod tests {
             name: name(*it),
             written_at: at(*it),
             hosts: BTreeMap::new(),
+            is_of_other_version: false,
         };
         (1..).zip(seconds).map(backup).collect()
     }
@@ -109,6 +115,18 @@ mod tests {
             (&[99, 900], vec![backdate(900, 98), backdate(99, 97)]),
         ] {
             assert_eq!(cleanup(backups(times), at(100), 3), expected, "{times:?}");
+        }
+    }
+
+    #[test]
+    fn cleanup_keeps_the_last_backup_from_before_an_upgrade() {
+        for (old, keep, removed) in
+            [(2, 1, &[10, 30, 40][..]), (2, 3, &[10]), (4, 1, &[10, 20, 30]), (3, 3, &[10, 20])]
+        {
+            let mut earlier = backups(&[10, 20, 30, 40]);
+            earlier[..old].iter_mut().for_each(|it| it.is_of_other_version = true);
+            let expected: Vec<_> = removed.iter().map(|it| Cleanup::Remove(name(*it))).collect();
+            assert_eq!(cleanup(earlier, at(100), keep), expected, "{old} old, keep {keep}");
         }
     }
 }
