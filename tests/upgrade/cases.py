@@ -283,6 +283,20 @@ def retries(site: Site, *, is_killed: bool) -> None:
     check(all(it["record"]["command_id"] != ids["refused"] for it in site.history()), "the refused order has run")
 
 
+def retried_order(site: Site) -> None:
+    """The old command sends an order, and the new one repeats it with the same id."""
+    site.cli("node", "create", "--name", "ordered", "--driver", "fake", "--automated-clean", "false")
+    site.cli("node", "manage", "ordered", "--wait")
+    order = ("node", "provide", "ordered", "--command-id", uuid.uuid4())
+    site.cli(*order, "--wait")
+    site.note_tip()
+    site.install()
+    site.upgrade(site.services)
+    site.cli("node", "manage", "ordered", "--wait")
+    site.cli(*order)
+    check(site.state("ordered") == "manageable", "the retry has run the order again")
+
+
 def _write(site: Site) -> None:
     with Load(site, site.writers, PAUSE_SECONDS).running() as clients:
         clients.await_progress()
@@ -346,4 +360,5 @@ CASES: dict[str, Callable[[Site], None]] = {
     "killed-conversions": killed_conversions,
     "retries": partial(retries, is_killed=False),
     "retries-after-crash": partial(retries, is_killed=True),
+    "retried-order": retried_order,
 }

@@ -19,6 +19,7 @@ use super::plan::{NodeDiff, Reconciler};
 use super::{Planned, raid};
 use crate::arguments::WaitLimits;
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
+use crate::commands::node::order::send;
 use crate::commands::node::wait::{follow, request_warnings, with_warning_hints, with_warnings};
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage, Wanted, deployment_id};
@@ -214,7 +215,7 @@ impl Reconciler<'_> {
             Some(Action::Clean(_)) => "manageable",
             _ => "active",
         };
-        Ok((Box::pin(client.submit_order(order)).await?, Goal::State(goal)))
+        Ok((Box::pin(send(client, order)).await?, Goal::State(goal)))
     }
 
     /// Takes a step that destroys no data. `request` has the node's id and version.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_client::{Error, Goal};
+use bessemer_client::{Client, Error, Goal};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{ImageSpec, Node, NodeOrder, PowerTarget};
 
@@ -15,6 +15,26 @@ use crate::confirm;
 use crate::failure::Failure;
 use crate::output::escaped;
 use crate::session::Session;
+
+/// Sends an order without terms by its action's own RPC. A command id is bound to the RPC that first
+/// used it, so this choice must never change: a retry would count as another request.
+pub(crate) async fn send(client: &Client, order: NodeOrder) -> Result<Node, Error> {
+    let Some(action) = order.action.clone() else { return client.submit_order(order).await };
+    let mut plain = NodeOrder::new(action.clone(), &[]);
+    plain.command_id.clone_from(&order.command_id);
+    macro_rules! dispatch {
+        ($($action:ident $method:ident),+) => {
+            match action {
+                $(Action::$action(mut it) if plain == order => {
+                    it.command_id = order.command_id;
+                    client.$method(it).await
+                })+
+                _ => client.submit_order(order).await,
+            }
+        };
+    }
+    bessemer_proto::with_orders!(dispatch)
+}
 
 /// The nodes of a destructive verb.
 #[derive(Debug, clap::Args)]
@@ -85,7 +105,7 @@ impl Order {
             let facts = confirmed.get(&asked.node).cloned().transpose().map_err(with_options)?;
             let mut order = order(action(asked));
             order.expected_facts.extend(facts);
-            let node = Box::pin(session.client.submit_order(order)).await.map_err(|error| {
+            let node = Box::pin(send(&session.client, order)).await.map_err(|error| {
                 let outdated = confirm::as_outdated(&error).filter(|_| !confirmed.is_empty());
                 outdated.unwrap_or_else(|| with_options(error))
             })?;
