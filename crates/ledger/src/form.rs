@@ -212,7 +212,7 @@ async fn ask_one(route: &Route, id: MemberId, address: &str) -> Result<Role, Sta
     let mut client = client.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let mut request = Request::new(to_message(&route.member_id)?);
     request.set_timeout(ROLE_TIMEOUT);
-    from_message(client.get_role(request).await?.get_ref())
+    from_message(client.get_role(request).await.map_err(crate::network::explain)?.get_ref())
 }
 
 /// Chooses the next action from the peers' responses.

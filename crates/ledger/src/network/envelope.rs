@@ -44,6 +44,17 @@ impl Interceptor for Envelope {
     }
 }
 
+/// Replaces the refusal of a version up to 0.4.0, which takes the feature level for another history.
+pub(crate) fn explain(refusal: Status) -> Status {
+    if !refusal.message().contains(AT_LEVEL) {
+        return refusal;
+    }
+    Status::failed_precondition(format!(
+        "it runs an earlier version than {}; upgrade the site with `bessemer cluster upgrade`",
+        env!("CARGO_PKG_VERSION")
+    ))
+}
+
 /// Rejects a message that is meant for another member, feature level or history.
 pub(super) fn check(
     metadata: &MetadataMap,
@@ -70,5 +81,27 @@ pub(super) fn check(
             )))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(sent_history: &str, own_history: &str) -> Status {
+        let history = |id: &str| watch::channel(Some(id.to_owned())).1;
+        let mut envelope = Envelope { to: MemberId(1), history: history(sent_history) };
+        let request = envelope.call(Request::new(())).unwrap();
+        check(request.metadata(), MemberId(1), &history(own_history)).unwrap_err()
+    }
+
+    #[test]
+    fn only_the_refusal_of_an_earlier_version_is_replaced() {
+        let released = Status::failed_precondition(
+            "member 1 has history a, not none at feature level 9: it belongs to another cluster, or \
+             to this one before it was restored",
+        );
+        assert!(explain(released).message().starts_with("it runs an earlier version"));
+        assert!(explain(refusal("b", "a")).message().contains("belongs to another cluster"));
     }
 }

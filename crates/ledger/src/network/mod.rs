@@ -26,6 +26,7 @@ use tonic::transport::Channel;
 
 pub(crate) use self::convert::{events_from_pb, from_message, to_message};
 use self::envelope::Envelope;
+pub(crate) use self::envelope::explain;
 pub(crate) use self::piggyback::Awaited;
 use self::replicate::Connection;
 pub use self::service::{PeerService, RaftServiceServer};

@@ -106,7 +106,7 @@ impl Connection {
 
 /// Classifies an error. Raft backs off from an unreachable peer, and retries other errors at once.
 fn failed(target: MemberId, status: &Status) -> RPCError<TypeConfig> {
-    let reason = format!("member {target}: {}", status.message());
+    let reason = format!("member {target}: {}", super::explain(status.clone()).message());
     match status.code() {
         Code::Unavailable
         | Code::DeadlineExceeded
