@@ -49,8 +49,8 @@ pub(crate) struct Upgrade {
 struct Seen {
     /// Each member with its own status, if it responds.
     members: Vec<(Member, Result<ClusterStatus, Error>)>,
-    /// The names of the online conductors, if a member serves.
-    conductors: Option<BTreeSet<String>>,
+    /// The online conductors and the hosts' running services, such as NATS, if a member serves.
+    running: Option<BTreeSet<String>>,
     /// The conductors and image caches of other versions, each with its version or error.
     outdated: Vec<String>,
     /// The names of the offline conductors. One of an earlier level cannot come online.
@@ -79,11 +79,14 @@ impl Upgrade {
             site.restart(true).await?;
         }
         if self.dry_run {
-            return report(
-                session,
-                None,
-                &format!("the site can be upgraded to version {VERSION}"),
-            );
+            let message = if is_manual {
+                format!(
+                    "all API services respond; the other requirements of version {VERSION} were not checked"
+                )
+            } else {
+                format!("the site can be upgraded to version {VERSION}")
+            };
+            return report(session, None, &message);
         }
 
         let backup = self.save_backup(&site, &before).await?;
@@ -95,7 +98,7 @@ impl Upgrade {
             site.restart(false).await?;
             eprintln!("restarting the services of {} hosts", site.members.len());
         }
-        site.wait(&before.conductors.unwrap_or_default(), self.timeout).await?;
+        site.wait(&before.running.unwrap_or_default(), self.timeout).await?;
         let message = format!("the site runs version {VERSION}; run `bessemer doctor` to check it");
         report(session, backup, &message)
     }
@@ -106,7 +109,7 @@ impl Upgrade {
             eprintln!("no backup is taken, because the site already serves with version {VERSION}");
             return Ok(None);
         }
-        if seen.conductors.is_none() && seen.is_converting() {
+        if seen.running.is_none() && seen.is_converting() {
             eprintln!(
                 "no backup is taken, because the site serves no request until it is upgraded"
             );
@@ -137,8 +140,7 @@ impl Site<'_> {
             statuses.push(async move { client.get_status(v1::GetStatusRequest {}).await });
         }
         let members: Vec<_> = self.members.iter().cloned().zip(join_all(statuses).await).collect();
-        let mut seen =
-            Seen { members, conductors: None, outdated: Vec::new(), offline: Vec::new() };
+        let mut seen = Seen { members, running: None, outdated: Vec::new(), offline: Vec::new() };
         let serves = |(_, status): &(Member, Result<ClusterStatus, _>)| {
             status.as_ref().is_ok_and(|it| it.waits_for.is_empty() && it.leader_id != 0)
         };
@@ -149,7 +151,8 @@ impl Site<'_> {
         if let Ok((listed, versions)) = tokio::try_join!(listed, versions::fetch(&client)) {
             let (online, offline): (Vec<_>, Vec<_>) =
                 listed.conductors.into_iter().partition(|it| it.online);
-            seen.conductors = Some(online.into_iter().map(|it| it.id).collect());
+            let conductors = online.into_iter().map(|it| format!("conductor {}", it.id));
+            seen.running = Some(conductors.chain(host_services(&client).await).collect());
             seen.offline = offline.into_iter().map(|it| it.id).collect();
             let processes = versions.into_iter().flat_map(|it| it.processes);
             seen.outdated = processes
@@ -162,7 +165,7 @@ impl Site<'_> {
 
     /// Whether `bessemer init` set the site up. If no member can say, any host's manager shows it.
     async fn has_hosts(&self, seen: &Seen) -> bool {
-        if seen.conductors.is_some()
+        if seen.running.is_some()
             && let Ok(listed) = self.any.list_hosts(v1::ListHostsRequest::default()).await
         {
             return !listed.hosts.is_empty();
@@ -215,10 +218,10 @@ impl Site<'_> {
         manager.restart_services(request).await.map(drop)
     }
 
-    /// Waits until every process runs this version, and the `conductors` are online again.
-    async fn wait(&self, conductors: &BTreeSet<String>, timeout: Duration) -> Result<(), Failure> {
+    /// Waits until every process runs this version, and all that was `running` is back.
+    async fn wait(&self, running: &BTreeSet<String>, timeout: Duration) -> Result<(), Failure> {
         let (started, mut shown) = (Instant::now(), String::new());
-        while let Some(what) = self.look().await?.waits_for(conductors) {
+        while let Some(what) = self.look().await?.waits_for(running) {
             if started.elapsed() > timeout {
                 return Err(Failure::new(Exit::TimedOut, format!("the site still waits for {what}"))
                     .hint("restart what still runs the old version, or read its log; then repeat this command"));
@@ -254,7 +257,7 @@ impl Seen {
             return Ok(());
         };
         let Member { id, address, .. } = member;
-        let if_lost = if self.conductors.is_some() {
+        let if_lost = if self.running.is_some() {
             format!(
                 "first run `bessemer host retire {id}` or, without hosts, `bessemer cluster remove {id}`"
             )
@@ -277,12 +280,22 @@ impl Seen {
         if self.is_converting() {
             return Some("the members to convert the data".to_owned());
         }
-        let Some(online) = &self.conductors else { return Some("a leader".to_owned()) };
+        let Some(running) = &self.running else { return Some("a leader".to_owned()) };
         let outdated = self.outdated.first().map(|it| format!("{it} to run version {VERSION}"));
         outdated.or_else(|| {
-            expected.difference(online).next().map(|it| format!("conductor {it} to come online"))
+            expected.difference(running).next().map(|it| format!("{it} to come online"))
         })
     }
+}
+
+/// The services that the hosts' managers report as running. A site without hosts has none.
+async fn host_services(client: &Client) -> Vec<String> {
+    let listed = client.list_hosts(v1::ListHostsRequest::default()).await;
+    let of_host = |host: v1::Host| {
+        let services = host.status.into_iter().flat_map(|it| it.services);
+        services.map(move |name| format!("{name} on host {}", host.id))
+    };
+    listed.into_iter().flat_map(|it| it.hosts).flat_map(of_host).collect()
 }
 
 fn report(session: &Session, backup: Option<PathBuf>, message: &str) -> Result<(), Failure> {
