@@ -9,8 +9,9 @@ use bessemer_domain::{CommandBody, Event, SealedEvent, Subject};
 use super::generate;
 use super::run::{Nodes, Role};
 
-/// The event of a restore, which no command causes.
-const RESTORED: &str = "cluster.restored";
+/// Only a restore or a conversion records these events, and no command.
+const WITHOUT_COMMAND: [&str; 3] =
+    ["cluster.restored", "cluster.feature_level_raised", "node.held"];
 
 /// The commands, events, states and ends of steps that have occurred.
 #[derive(Debug, Default)]
@@ -85,8 +86,9 @@ impl Coverage {
     pub fn unreached(&self) -> Vec<(&'static str, Vec<String>)> {
         let kinds = generate::KINDS.iter().map(|it| it.0).filter(|it| !self.kinds.contains(it));
         let roles = Role::ALL.iter().filter(|it| !self.roles.contains(it));
-        let events =
-            Event::NAMES.iter().filter(|it| **it != RESTORED && !self.events.contains(*it));
+        let events = Event::NAMES
+            .iter()
+            .filter(|it| !WITHOUT_COMMAND.contains(it) && !self.events.contains(*it));
         let states = ProvisionState::ALL.iter().filter(|it| !self.states.contains(it));
         let steps = |ended| self.started.difference(ended).cloned().collect();
         vec![

@@ -107,13 +107,15 @@ async fn a_cluster_is_founded_once_and_no_process_takes_another() {
 }
 
 #[tokio::test]
-async fn init_keeps_the_settings_of_a_file_with_a_latin_1_comment() {
+async fn init_refuses_a_file_with_a_latin_1_comment_and_keeps_it() {
     let site = Site::of(0).await;
     let path = site.path("h1/etc/conductor.toml");
     let added = b"\n# f\xfcr Halle 2\n[concurrency]\ndeploys = 7\n";
-    fs::write(&path, [&fs::read(&path).unwrap()[..], added].concat()).unwrap();
-    site.init(1, "").await.unwrap();
-    assert!(String::from_utf8_lossy(&fs::read(&path).unwrap()).contains("deploys = 7"));
+    let edited = [&fs::read(&path).unwrap()[..], added].concat();
+    fs::write(&path, &edited).unwrap();
+    let error = site.init(1, "").await.unwrap_err();
+    assert!(error.contains("conductor.toml") && error.contains("save it as UTF-8"), "{error}");
+    assert_eq!(fs::read(&path).unwrap(), edited);
 }
 
 #[tokio::test(flavor = "multi_thread")]
