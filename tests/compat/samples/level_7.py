@@ -24,7 +24,17 @@ from harness.releases import write_json
 from harness.sealed import PROJECTS, SealedCluster
 
 from . import devices
-from .common import IMAGE, IMAGE_SHA256, IMAGE_URL, MIB, await_state, kill_member, origin, require_no_snapshot, stop_conductor
+from .common import (
+    IMAGE,
+    IMAGE_SHA256,
+    IMAGE_URL,
+    MIB,
+    await_state,
+    kill_member,
+    origin,
+    require_no_snapshot,
+    stop_conductor,
+)
 from .stored_data import AVAILABLE, WRONG_IMAGE, Fleet
 
 # Projects cannot use the names of images.
