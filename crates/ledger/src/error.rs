@@ -32,7 +32,7 @@ pub enum OpenError {
     TooOld { level: FeatureLevel, supported: FeatureLevel },
     /// The data is an earlier release's, and cannot be converted.
     #[error(
-        "{} holds data of an earlier release, which cannot be converted: {missing}. Nothing was changed. \
+        "{} holds data of an earlier release, which cannot be converted: {missing}. Its log is unchanged. \
          Start the earlier release once, which rebuilds them from its log; stop it, and upgrade again",
         path.display()
     )]

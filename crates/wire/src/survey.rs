@@ -5,7 +5,7 @@ use bessemer_domain::model::survey::{
     Access, Alias, ArrayId, Bus, Contents, DiskRules, Fate, Location, PreviewedDisks, Replaced,
     RootRequest, ShownDisk, Source, Survey, SurveyedDisk,
 };
-use bessemer_proto::v1;
+use bessemer_proto::{message, v1};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -23,19 +23,10 @@ fn named<T: DeserializeOwned>(name: &str) -> Option<T> {
     serde_json::from_value(name.into()).ok()
 }
 
-/// Builds a value of a `#[non_exhaustive]` type.
-macro_rules! build {
-    ($kind:ty { $($field:ident: $value:expr),* $(,)? }) => {{
-        let mut built = <$kind>::default();
-        $(built.$field = $value;)*
-        built
-    }};
-}
-
 /// Converts between two types that have these fields in common, and may have others.
 macro_rules! convert {
-    ($from:ident => $kind:ty { $($same:ident),* $(; $($field:ident: $value:expr),*)? }) => {
-        build!($kind { $($same: $from.$same,)* $($($field: $value,)*)? })
+    ($from:ident => $($kind:ident)::+ { $($same:ident),* $(; $($field:ident: $value:expr),*)? }) => {
+        message!($($kind)::+ { $($same: $from.$same,)* $($($field: $value,)*)? })
     };
 }
 
@@ -59,7 +50,7 @@ pub fn to_proto(surveyed: SurveyedDisk) -> v1::SurveyedDisk {
         aliases: surveyed.aliases.into_iter().map(alias).collect(),
         contents: surveyed.contents.map(contents)
     });
-    build!(v1::SurveyedDisk { disk: Some(disk_to_proto(&surveyed.disk)), details: Some(details) })
+    message!(v1::SurveyedDisk { disk: Some(disk_to_proto(&surveyed.disk)), details: Some(details) })
 }
 
 /// The disk in a message. A later version's location or access keeps it from being written.
@@ -89,7 +80,7 @@ pub fn from_proto(message: v1::SurveyedDisk) -> SurveyedDisk {
 /// The survey that an agent has reported.
 #[must_use]
 pub fn survey_from_proto(disks: Vec<v1::SurveyedDisk>) -> Survey {
-    build!(Survey { source: Source::Agent, disks: disks.into_iter().map(from_proto).collect() })
+    message!(Survey { source: Source::Agent, disks: disks.into_iter().map(from_proto).collect() })
 }
 
 /// The rules, and what is known from earlier boots, as the policy of a task.
@@ -100,12 +91,12 @@ pub fn policy_to_proto(
     previewed: Option<&PreviewedDisks>,
 ) -> v1::DiskPolicy {
     let shown = |it: &ShownDisk| {
-        build!(v1::DiskFate {
+        message!(v1::DiskFate {
             disk: Some(disk_to_proto(&it.disk)),
             fate: it.fate.as_str().to_owned()
         })
     };
-    let history = build!(v1::DiskHistory {
+    let history = message!(v1::DiskHistory {
         earlier: root.earlier.iter().map(disk_to_proto).collect(),
         is_rebuild: root.replaced.is_some(),
         replaced: root.replaced.iter().flat_map(|it| &it.disks).map(disk_to_proto).collect(),
@@ -128,7 +119,7 @@ pub fn rules_from_proto(policy: &v1::DiskPolicy) -> DiskRules {
     let hints = |all: &[v1::DiskHints]| {
         all.iter().map(|it| it.hints.clone().into_iter().collect()).collect::<Vec<_>>()
     };
-    build!(DiskRules {
+    message!(DiskRules {
         policy: DiskPolicy {
             skip: hints(&policy.skip),
             skip_volumes: policy.skip_volumes.clone(),
@@ -147,8 +138,8 @@ pub fn rules_from_proto(policy: &v1::DiskPolicy) -> DiskRules {
 pub fn root_request_from_proto(policy: &v1::DiskPolicy) -> RootRequest {
     let history = policy.history.clone().unwrap_or_default();
     let replaced =
-        build!(Replaced { disks: history.replaced.into_iter().map(disk_from_proto).collect() });
-    build!(RootRequest {
+        message!(Replaced { disks: history.replaced.into_iter().map(disk_from_proto).collect() });
+    message!(RootRequest {
         earlier: history.earlier.into_iter().map(disk_from_proto).collect(),
         replaced: history.is_rebuild.then_some(replaced),
     })
@@ -159,12 +150,12 @@ pub fn root_request_from_proto(policy: &v1::DiskPolicy) -> RootRequest {
 pub fn previewed_from_proto(policy: &v1::DiskPolicy) -> Option<PreviewedDisks> {
     let history = policy.history.clone().filter(|it| !it.previewed.is_empty())?;
     let shown = |row: v1::DiskFate| {
-        build!(ShownDisk {
+        message!(ShownDisk {
             fate: Fate::ALL.into_iter().find(|it| it.as_str() == row.fate).unwrap_or_default(),
             disk: disk_from_proto(row.disk.unwrap_or_default()),
         })
     };
-    Some(build!(PreviewedDisks {
+    Some(message!(PreviewedDisks {
         source: named(&history.previewed_source).unwrap_or(Source::Agent),
         disks: history.previewed.into_iter().map(shown).collect(),
     }))

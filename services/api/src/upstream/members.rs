@@ -10,23 +10,20 @@ use bessemer_runtime::tls::Transport;
 use bessemer_wire::ApiError;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use super::within;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The status of the member at `host:port`; `None` if it is too old to report it.
+/// The status of the member at `host:port`.
 pub(crate) async fn status(
     transport: &Transport,
     address: &str,
-) -> Result<Option<ClusterStatus>, ApiError> {
+) -> Result<ClusterStatus, ApiError> {
     let mut client = client(transport, address)?;
-    match within(TIMEOUT, client.get_peer_status(GetStatusRequest {})).await {
-        Err(error) if is_too_old(&error) => Ok(None),
-        response => Ok(Some(response?.into_inner())),
-    }
+    Ok(within(TIMEOUT, client.get_peer_status(GetStatusRequest {})).await?.into_inner())
 }
 
 fn client(transport: &Transport, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {
@@ -35,17 +32,12 @@ fn client(transport: &Transport, address: &str) -> Result<ClusterServiceClient<C
     Ok(ClusterServiceClient::new(transport.channel(&endpoint.connect_timeout(TIMEOUT))))
 }
 
-/// With TLS, a member denies the RPCs that it does not know.
-fn is_too_old(error: &Status) -> bool {
-    matches!(error.code(), Code::Unimplemented | Code::PermissionDenied)
-}
-
 /// Reads the clocks of other members, and keeps the connections that work.
 #[derive(Default)]
 pub(crate) struct ClockReader(BTreeMap<String, ClusterServiceClient<Channel>>);
 
 impl ClockReader {
-    /// Returns one entry for each member that responds; `None` if it is too old or too slow. Waits
+    /// Returns one entry for each member that responds; `None` if it is too slow. Waits
     /// for no more than `enough` of them.
     pub(crate) async fn read(
         &mut self,
@@ -59,11 +51,8 @@ impl ClockReader {
             let client = known.remove(&address).or_else(|| client(transport, &address).ok());
             requests.extend(client.map(|mut client| async move {
                 let sent = Instant::now();
-                let time = match within(TIMEOUT, client.get_clock(GetClockRequest::default())).await
-                {
-                    Err(error) if is_too_old(&error) => None,
-                    response => response.ok()?.into_inner().time,
-                };
+                let response = within(TIMEOUT, client.get_clock(GetClockRequest::default())).await;
+                let time = response.ok()?.into_inner().time;
                 Some((address, client, time.and_then(|time| Reading::of_response(time, sent))))
             }));
         }

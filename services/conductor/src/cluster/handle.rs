@@ -82,7 +82,7 @@ impl Cluster {
         }
     }
 
-    /// Records an observation, unless a member is too old to store it.
+    /// Records an observation.
     pub(crate) async fn observe(
         &self,
         node: NodeId,

@@ -100,7 +100,7 @@ async fn read(context: &Context, job: &Job) -> Option<(SystemInfo, Option<String
     None
 }
 
-/// Records the facts that are new, unless a member is too old to store them.
+/// Records the facts that are new.
 pub(super) async fn record(
     context: &Context,
     job: &Job,

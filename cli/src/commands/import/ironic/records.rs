@@ -188,8 +188,7 @@ pub(super) async fn node_of(client: &Client, kind: &str, id: String) -> Result<S
     Ok(node.unwrap_or_default())
 }
 
-/// Marks a lessee that an earlier version has imported as permanent. Fails on a cluster that does
-/// not know the mark, and has ignored it in a new node.
+/// Marks a lessee that an earlier version has imported as permanent.
 pub(super) async fn mark_automatic_lessee(client: &Client, item: &Value) -> Result<(), Skip> {
     if !has_automatic_lessee(item) {
         return Ok(());

@@ -75,9 +75,7 @@ mod tests {
 
     use super::Severity::{Problem, Warning};
     use super::*;
-    use crate::operations::diagnose::observations::{
-        ExaminedMember, MemberReport, NoCache, NoReport,
-    };
+    use crate::operations::diagnose::observations::{ExaminedMember, MemberReport, NoCache};
 
     fn member(id: u64, leader_id: u64) -> ExaminedMember {
         let status = ClusterStatus {
@@ -179,9 +177,9 @@ mod tests {
         }
     }
 
-    fn failed(message: &str) -> NoReport {
+    fn failed(message: &str) -> ApiError {
         let message = message.to_owned();
-        ApiError::from(bessemer_wire::Failure::Upgrading { message }).into()
+        bessemer_wire::Failure::Upgrading { message }.into()
     }
 
     #[test]

@@ -7,7 +7,7 @@ use bessemer_proto::v1::{Member, ProcessVersion};
 use bessemer_wire::quantity;
 
 use super::finding::{Finding, Severity, Subject, certificate, listed};
-use super::observations::{ExaminedMember, MemberReport, NoReport, Observations};
+use super::observations::{ExaminedMember, MemberReport, Observations};
 
 /// Clocks that differ by more give wrong times in history, and deadlines that come early or late.
 const SKEW_MAX: Duration = Duration::from_secs(1);
@@ -118,7 +118,7 @@ pub(super) fn members(seen: &Observations) -> Vec<Finding> {
 fn one_member(
     subject: &mut Subject,
     member: &Member,
-    said: &Result<MemberReport, NoReport>,
+    said: &Result<MemberReport, bessemer_wire::ApiError>,
     is_host: bool,
 ) {
     let Member { id, address, .. } = member;
@@ -163,7 +163,7 @@ fn one_member(
     }
 }
 
-/// An older member does not give its status to others, but its version is known all the same.
+/// Includes the members whose version is known, but whose status is not.
 fn member_versions(seen: &Observations) -> BTreeSet<&String> {
     let statuses = seen.members.iter().filter_map(|seen| seen.said.as_ref().ok());
     let members = seen.processes.iter().filter(|it| it.kind == "member" && !it.version.is_empty());

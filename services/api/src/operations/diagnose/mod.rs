@@ -29,7 +29,7 @@ use futures::future::join_all;
 
 use self::examine::examine;
 use self::finding::{Finding, Severity};
-use self::observations::{ExaminedMember, MemberReport, NoCache, NoReport, Observations};
+use self::observations::{ExaminedMember, MemberReport, NoCache, Observations};
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 use crate::operations::site::inventory::Inventory;
@@ -128,21 +128,14 @@ impl Api {
         Ok(status)
     }
 
-    async fn see_member(&self, requester: &Requester, mut member: v1::Member) -> ExaminedMember {
+    async fn see_member(&self, requester: &Requester, member: v1::Member) -> ExaminedMember {
         let sent_at = bessemer_runtime::clock::now();
         let status = if member.id == self.config.member_id {
-            self.get_peer_status(requester, v1::GetStatusRequest {}).await.map(Some)
+            self.get_peer_status(requester, v1::GetStatusRequest {}).await
         } else {
             upstream::members::status(&self.transport, &member.address).await
         };
-        let said = match status {
-            Ok(Some(status)) => Ok(MemberReport { skew: skew(&status, sent_at), status }),
-            Ok(None) => {
-                member.up = Some(true);
-                Err(NoReport::TooOld)
-            }
-            Err(error) => Err(error.into()),
-        };
+        let said = status.map(|status| MemberReport { skew: skew(&status, sent_at), status });
         ExaminedMember { member, said }
     }
 

@@ -25,7 +25,7 @@ pub(super) struct Observations {
 /// A member and its reported status.
 pub(super) struct ExaminedMember {
     pub(super) member: Member,
-    pub(super) said: Result<MemberReport, NoReport>,
+    pub(super) said: Result<MemberReport, ApiError>,
 }
 
 impl ExaminedMember {
@@ -40,15 +40,6 @@ pub(super) struct MemberReport {
     pub(super) status: ClusterStatus,
     /// The absolute offset of its clock from the majority's, less the response time.
     pub(super) skew: Duration,
-}
-
-/// The reason for which a member's status is unknown.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum NoReport {
-    #[error("its version is too old to report its status to members")]
-    TooOld,
-    #[error(transparent)]
-    Call(#[from] ApiError),
 }
 
 /// No image cache has listed its images.

@@ -86,7 +86,7 @@ impl Api {
             return Err(refuse(obstacle.message));
         }
         for member in members.iter().filter(|it| it.up == Some(true)) {
-            let status = members::status(&self.transport, &member.address).await.ok().flatten();
+            let status = members::status(&self.transport, &member.address).await.ok();
             if status.and_then(|it| it.disk).is_some_and(|it| it.free_bytes < FREE_BYTES_MIN) {
                 return Err(refuse(format!("the disk of member {} is full", member.id)));
             }
