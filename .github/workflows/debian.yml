@@ -16,7 +16,7 @@ jobs:
     runs-on: ${{ vars.TEST_RUNNER || 'ubuntu-24.04' }}
     timeout-minutes: 120
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create namespaces and cgroups, and need an init that reaps orphans.
       options: --privileged --cgroupns=host --init
       volumes:

@@ -52,7 +52,6 @@ pub enum Indicator {
 pub type FenceCheck<'a> = &'a (dyn Fn() -> BoxFuture<'a, ()> + Send + Sync);
 
 /// A fence check that always passes, for callers that need no claim.
-#[must_use]
 pub fn unclaimed<'a>() -> BoxFuture<'a, ()> {
     Box::pin(std::future::ready(()))
 }

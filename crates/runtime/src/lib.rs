@@ -37,7 +37,7 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
 /// Makes ring the process's TLS provider. Call first thing in `main`: clients panic without one, even for plain http.
 pub fn install_tls_provider() {
     // Fails only if a provider is already installed.
-    rustls::crypto::ring::default_provider().install_default().ok();
+    tls::provider().install_default().ok();
 }
 
 /// The builder of every HTTP client.

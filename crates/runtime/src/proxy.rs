@@ -106,7 +106,7 @@ impl ProxyChoice {
 /// Whether a request for `url` bypasses a proxy with these exceptions.
 #[must_use]
 pub fn is_excepted(url: &str, exceptions: &[String]) -> bool {
-    let matcher = Matcher::builder().all("http://proxy").no(joined(exceptions)).build();
+    let matcher = Matcher::builder().all("http://proxy").no(joined(exceptions)).build_lossy();
     url.parse().is_ok_and(|url| matcher.intercept(&url).is_none())
 }
 

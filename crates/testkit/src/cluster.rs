@@ -134,7 +134,7 @@ impl Cluster {
     /// tail of each log.
     pub async fn start(options: &Options) -> anyhow::Result<Self> {
         // Another part of the test may have installed it.
-        rustls::crypto::ring::default_provider().install_default().ok();
+        bessemer_runtime::install_tls_provider();
         let directory = tempfile::Builder::new().prefix("bessemer-").tempdir()?;
         let home = directory.path();
         let (security, transport) = secure(home, options)?;

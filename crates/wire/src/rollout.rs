@@ -22,7 +22,7 @@ const HEALTH_LIMIT_SECONDS_DEFAULT: u32 = 300;
 pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
     let Limits { canary, max_in_flight, max_failed_percent } = rollout.spec.limits;
     let check = rollout.spec.health_check.as_ref();
-    let deployment = Some(&rollout.spec.deployment).filter(|_| !rollout.spec.runs_runbooks());
+    let deployment = (!rollout.spec.runs_runbooks()).then_some(&rollout.spec.deployment);
     let mut message = v1::Rollout {
         metadata: Some(v1::Metadata {
             id: rollout.id.to_string(),

@@ -1,7 +1,5 @@
 //! Checks the architecture's dependency rules and the licences of shipped crates.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,7 +1,5 @@
 //! The conversion gives the states that version 0.4.0 reached by its own rules, private parts included.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 use std::path::Path;
 
 use bessemer_domain::migrate::Reader;

@@ -151,7 +151,7 @@ async fn read_one(
     controller.is_fixed = controller.raid_types == ["RAID1"]
         && !controller.volumes.is_empty()
         && (controller.is_read_only || storage.label("/Name").contains("NS204i"));
-    let collection = Some(collection).filter(|_| has_raid && !controller.drives.is_empty());
+    let collection = (has_raid && !controller.drives.is_empty()).then_some(collection);
     Ok(Storage { controller, collection, volume_paths, without_capacity, conditions })
 }
 

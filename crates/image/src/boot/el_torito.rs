@@ -23,6 +23,8 @@ pub(super) fn has_efi_entry(image: &(impl ReadAt + ?Sized)) -> io::Result<bool> 
         read(image, u64::from(u32::from_le_bytes(*pointer)) * SECTOR_BYTES as u64, SECTOR_BYTES)?;
     // The validation entry and the section headers name a platform.
     Ok(catalog
-        .chunks_exact(ENTRY_BYTES)
+        .as_chunks::<ENTRY_BYTES>()
+        .0
+        .iter()
         .any(|entry| matches!(entry, [0x01 | 0x90 | 0x91, PLATFORM_EFI, ..])))
 }

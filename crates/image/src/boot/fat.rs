@@ -60,7 +60,7 @@ pub(super) fn loaders(
         clusters.push(volume.root_cluster);
     }
     loop {
-        let used = entries.chunks_exact(ENTRY_BYTES).take_while(|entry| entry[0] != 0);
+        let used = entries.as_chunks::<ENTRY_BYTES>().0.iter().take_while(|entry| entry[0] != 0);
         // The entries of long names have the attribute of a volume label.
         let used = used.filter(|entry| entry[11] & ATTRIBUTE_VOLUME_LABEL == 0);
         for entry in used.filter(|entry| ![DELETED, b'.'].contains(&entry[0])) {

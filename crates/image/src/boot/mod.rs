@@ -140,7 +140,7 @@ fn active_partition_boots(
     layout: &Layout,
 ) -> io::Result<bool> {
     const MESSAGE: &[u8] = b"not a bootable disk";
-    for entry in mbr[446..510].chunks_exact(16).filter(|entry| entry[0] == 0x80) {
+    for entry in mbr[446..510].as_chunks::<16>().0.iter().filter(|entry| entry[0] == 0x80) {
         let first_sector = u32::from_le_bytes([entry[8], entry[9], entry[10], entry[11]]);
         let sector = read(
             image,

@@ -294,8 +294,8 @@ impl Gpt {
         entry[32..40].copy_from_slice(&first.to_le_bytes());
         entry[40..48].copy_from_slice(&last.to_le_bytes());
         // 36 UTF-16 units is what an entry holds.
-        for (unit, slot) in name.encode_utf16().take(36).zip(entry[56..128].chunks_exact_mut(2)) {
-            slot.copy_from_slice(&unit.to_le_bytes());
+        for (unit, slot) in name.encode_utf16().take(36).zip(entry[56..128].as_chunks_mut().0) {
+            *slot = unit.to_le_bytes();
         }
         Ok(())
     }
@@ -366,8 +366,10 @@ fn u64_at(bytes: &[u8], at: Range<usize>) -> u64 {
 
 fn utf16_name(field: &[u8]) -> String {
     let units: Vec<u16> = field
-        .chunks_exact(2)
-        .map(|unit| u16::from_le_bytes(array(unit)))
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .map(|unit| u16::from_le_bytes(*unit))
         .take_while(|unit| *unit != 0)
         .collect();
     String::from_utf16_lossy(&units)

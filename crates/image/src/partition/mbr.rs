@@ -228,8 +228,7 @@ impl Mbr {
     }
 
     fn entries(&self) -> impl Iterator<Item = &[u8]> {
-        self.sector[ENTRIES_OFFSET..ENTRIES_OFFSET + ENTRY_COUNT * ENTRY_BYTES]
-            .chunks_exact(ENTRY_BYTES)
+        self.sector[ENTRIES_OFFSET..].chunks(ENTRY_BYTES).take(ENTRY_COUNT)
     }
 }
 
@@ -260,7 +259,7 @@ pub fn protective(sector: &[u8; SECTOR_BYTES], disk: Geometry) -> Option<[u8; SE
 /// Whether a first sector makes Linux look for a GPT.
 #[must_use]
 pub fn is_protective(sector: &[u8; SECTOR_BYTES]) -> bool {
-    let mut entries = sector[ENTRIES_OFFSET..].chunks_exact(ENTRY_BYTES);
+    let mut entries = sector[ENTRIES_OFFSET..].as_chunks::<ENTRY_BYTES>().0.iter();
     sector.ends_with(&BOOT_SIGNATURE) && entries.any(|entry| entry[4] == TYPE_PROTECTIVE)
 }
 

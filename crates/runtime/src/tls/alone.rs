@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::verify_tls13_signature_with_raw_key;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
@@ -15,6 +14,7 @@ use rustls::{
 };
 
 use super::Fingerprint;
+use super::provider;
 
 /// The usual check of a handshake parses the certificate, and refuses one of X.509 version 1.
 macro_rules! signatures_by_public_key {
@@ -34,13 +34,13 @@ macro_rules! signatures_by_public_key {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            let algorithms = default_provider().signature_verification_algorithms;
+            let algorithms = provider().signature_verification_algorithms;
             let key = public_key(certificate)?;
             verify_tls13_signature_with_raw_key(message, &key, signed, &algorithms)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            default_provider().signature_verification_algorithms.supported_schemes()
+            provider().signature_verification_algorithms.supported_schemes()
         }
     };
 }
@@ -68,7 +68,7 @@ fn verify_tls12_with_key(
 ) -> Result<HandshakeSignatureValid, Error> {
     let key =
         webpki::RawPublicKeyEntity::try_from(key).map_err(|_| CertificateError::BadEncoding)?;
-    let schemes = default_provider().signature_verification_algorithms.mapping.iter();
+    let schemes = provider().signature_verification_algorithms.mapping.iter();
     let mut algorithms = schemes.filter(|it| it.0 == signed.scheme).flat_map(|it| it.1);
     if algorithms.any(|it| key.verify_signature(*it, message, signed.signature()).is_ok()) {
         Ok(HandshakeSignatureValid::assertion())
@@ -99,7 +99,7 @@ pub fn trusting(pem: &[u8]) -> Result<ClientConfig, Error> {
         roots.add(certificate.clone())?;
     }
     let as_authorities =
-        WebPkiServerVerifier::builder_with_provider(roots.into(), default_provider().into())
+        WebPkiServerVerifier::builder_with_provider(roots.into(), provider().into())
             .build()
             .map_err(|error| Error::General(error.to_string()))?;
     super::client_with(Arc::new(OneOfThese { certificates, as_authorities }))

@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::server::NoServerSessionStorage;
-use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 use serde::{Deserialize, Serialize};
 
 use super::files::{Files, Fingerprint, Paths};
 use super::trust::{Callers, Own, Servers};
-use super::{Secure, ServerConfigs, Transport};
+use super::{Secure, ServerConfigs, Transport, tls_1_3};
 
 /// ALPN protocol names (RFC 7301).
 pub(super) const HTTP_1: &[u8] = b"http/1.1";
@@ -124,7 +123,7 @@ impl Config {
         let files = Arc::new(Files::open(Paths { own, ca: self.ca_file.clone(), pinned })?);
         let servers = Servers::of(Arc::clone(&files));
         // Session resumption is off, so that every connection verifies the current certificates.
-        let mut client = ClientConfig::builder_with_protocol_versions(&[&TLS13])
+        let mut client = tls_1_3(ClientConfig::builder_with_provider)
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(servers.clone()))
             .with_client_cert_resolver(Arc::new(Own(Arc::clone(&files))));
@@ -133,7 +132,7 @@ impl Config {
         grpc.alpn_protocols = vec![HTTP_2.to_vec()];
         let server_configs = has_own.then(|| {
             let answer = |protocol: &[u8]| {
-                let mut server = ServerConfig::builder_with_protocol_versions(&[&TLS13])
+                let mut server = tls_1_3(ServerConfig::builder_with_provider)
                     .with_client_cert_verifier(Arc::new(Callers(Arc::clone(&files))))
                     .with_cert_resolver(Arc::new(Own(Arc::clone(&files))));
                 server.session_storage = Arc::new(NoServerSessionStorage {});

@@ -84,13 +84,11 @@ pub(crate) fn public_channel(
             super::trusting(&std::fs::read(path).map_err(|error| unusable(&error))?)
                 .map_err(|error| unusable(&error))?
         }
-        None => {
-            ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-                .with_safe_default_protocol_versions()
-                .and_then(rustls_platform_verifier::BuilderVerifierExt::with_platform_verifier)
-                .map_err(|error| error.to_string())?
-                .with_no_client_auth()
-        }
+        None => ClientConfig::builder_with_provider(super::provider().into())
+            .with_safe_default_protocol_versions()
+            .and_then(rustls_platform_verifier::BuilderVerifierExt::with_platform_verifier)
+            .map_err(|error| error.to_string())?
+            .with_no_client_auth(),
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
     let config = Arc::new(config);
@@ -103,7 +101,7 @@ pub(crate) fn public_channel(
 /// authority. A request must hold no secret, and a response may only be reported.
 #[must_use]
 pub fn unauthenticated_channel(address: std::net::SocketAddr) -> Channel {
-    let mut config = ClientConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
+    let mut config = super::tls_1_3(ClientConfig::builder_with_provider)
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(super::trust::AnyServer))
         .with_no_client_auth();

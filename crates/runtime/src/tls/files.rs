@@ -9,7 +9,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -19,6 +18,7 @@ use rustls::{CertificateError, Error, RootCertStore};
 use sha2::{Digest, Sha256};
 
 use super::config::InvalidTls;
+use super::provider;
 
 /// The minimum interval between reloads, which happen when a connection is made.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -224,7 +224,7 @@ fn certified(
     let chain = certificates(certificate_file, certificate)?;
     let key = PrivateKeyDer::from_pem_slice(key)
         .map_err(|error| PemError::NoKey { path: key_file.to_path_buf(), error })?;
-    CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| PemError::Mismatch {
+    CertifiedKey::from_der(chain, key, &provider()).map_err(|error| PemError::Mismatch {
         certificate: certificate_file.into(),
         key: key_file.into(),
         error,
@@ -251,7 +251,7 @@ fn authorities(path: &Path, pem: &[u8]) -> Result<Verifiers, PemError> {
     for certificate in certificates(path, pem)? {
         roots.add(certificate).map_err(|error| wrong(&error))?;
     }
-    let (roots, provider) = (Arc::new(roots), Arc::new(default_provider()));
+    let (roots, provider) = (Arc::new(roots), Arc::new(provider()));
     let servers =
         WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
     let callers = WebPkiClientVerifier::builder_with_provider(roots, provider);

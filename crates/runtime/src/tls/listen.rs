@@ -122,11 +122,10 @@ impl Listener {
             .collect::<Result<_, _>>()
             .map_err(io::Error::other)?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(io::Error::other)?;
-        let config =
-            ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-                .with_safe_default_protocol_versions()
-                .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
-                .map_err(io::Error::other)?;
+        let config = ServerConfig::builder_with_provider(super::provider().into())
+            .with_safe_default_protocol_versions()
+            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
+            .map_err(io::Error::other)?;
         let (slots, acceptor) = (
             ConnectionLimit::part_of_files(HTTP_FILE_PARTS),
             Some(TlsAcceptor::from(Arc::new(config))),
@@ -389,7 +388,7 @@ mod tests {
         let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(tcp.local_addr().unwrap()).await.unwrap();
         let (connection, address, slot) = ConnectionLimit::new(1).accept(&tcp).await.unwrap();
-        let config = rustls::ServerConfig::builder()
+        let config = crate::tls::tls_1_3(rustls::ServerConfig::builder_with_provider)
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(rustls::server::ResolvesServerCertUsingSni::new()));
         tokio::time::pause();

@@ -6,6 +6,7 @@
 
 mod alone;
 mod config;
+mod crypto;
 mod dial;
 mod files;
 mod listen;
@@ -21,6 +22,8 @@ use rustls::client::danger::ServerCertVerifier;
 
 pub use self::alone::{pinning, trusting};
 pub use self::config::{Config, InvalidTls};
+pub use self::crypto::provider;
+use self::crypto::tls_1_3;
 pub(crate) use self::dial::public_channel;
 pub use self::dial::{InvalidUrl, unauthenticated_channel};
 use self::files::Files;

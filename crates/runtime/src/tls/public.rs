@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -12,6 +11,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use rustls_platform_verifier::Verifier;
 
+use super::provider;
 use super::trust::signatures_by_ring;
 
 /// Also accepts a trusted certificate as the server's own, as OpenSSL does. `openssl req -x509`
@@ -32,7 +32,7 @@ pub fn public_verifier(pem: &[u8]) -> Result<Arc<dyn ServerCertVerifier>, Error>
         .ok()
         .filter(|listed| !listed.is_empty() || pem.trim_ascii().is_empty())
         .ok_or_else(|| Error::General("it has no valid certificate in PEM format".to_owned()))?;
-    let chains = Verifier::new_with_extra_roots(listed.clone(), default_provider().into())?;
+    let chains = Verifier::new_with_extra_roots(listed.clone(), provider().into())?;
     Ok(Arc::new(Public { chains, listed }))
 }
 
@@ -41,7 +41,7 @@ pub fn public_verifier(pem: &[u8]) -> Result<Arc<dyn ServerCertVerifier>, Error>
 /// # Errors
 /// If the cryptography provider supports no TLS version.
 pub fn client_with(verifier: Arc<dyn ServerCertVerifier>) -> Result<ClientConfig, Error> {
-    Ok(ClientConfig::builder_with_provider(default_provider().into())
+    Ok(ClientConfig::builder_with_provider(provider().into())
         .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(verifier)

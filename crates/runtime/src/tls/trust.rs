@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, WebPkiServerVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -16,6 +15,7 @@ use rustls::{
 };
 
 use super::files::{Files, Fingerprint};
+use super::provider;
 
 /// The handshake signature checks that the client and server verifier traits both require.
 macro_rules! signatures_by_ring {
@@ -26,7 +26,7 @@ macro_rules! signatures_by_ring {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            let algorithms = default_provider().signature_verification_algorithms;
+            let algorithms = provider().signature_verification_algorithms;
             verify_tls12_signature(message, certificate, signed, &algorithms)
         }
 
@@ -36,12 +36,12 @@ macro_rules! signatures_by_ring {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            let algorithms = default_provider().signature_verification_algorithms;
+            let algorithms = provider().signature_verification_algorithms;
             verify_tls13_signature(message, certificate, signed, &algorithms)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            default_provider().signature_verification_algorithms.supported_schemes()
+            provider().signature_verification_algorithms.supported_schemes()
         }
     };
 }
@@ -163,7 +163,7 @@ fn pinned_authority(
         .ok_or_else(unknown)?;
     let mut roots = RootCertStore::empty();
     roots.add(authority.clone().into_owned())?;
-    WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(default_provider()))
+    WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(provider()))
         .build()
         .map_err(|_| unknown())
 }

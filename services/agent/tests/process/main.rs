@@ -109,7 +109,7 @@ fn image(mebibytes: usize) -> Vec<u8> {
     let mut raw = vec![0; mebibytes * MIB];
     let mut state = 0x2545_f491_4f6c_dd1d_u64;
     for chunk in raw.chunks_mut(MIB).step_by(2) {
-        for word in chunk.chunks_exact_mut(8) {
+        for word in chunk.as_chunks_mut::<8>().0 {
             state ^= state << 13;
             state ^= state >> 7;
             state ^= state << 17;

@@ -174,7 +174,7 @@ impl Api {
         let of_its_nodes = progress.into_iter().filter_map(|progress| {
             let node: NodeId = progress.node_id.parse().ok()?;
             let owner = state.node(node).and_then(|node| state.owner(node));
-            Some((node, progress.progress?)).filter(|_| owner == Some(conductor))
+            (owner == Some(conductor)).then_some((node, progress.progress?))
         });
         self.progress
             .lock()

@@ -72,7 +72,7 @@ impl<S: Spec, M> Kind<S, M> {
             }
             let (id, body) = meant(state)?;
             check_port_change(caller.project.as_deref(), state, &body)?;
-            Ok::<_, ApiError>((id, Some(body).filter(|_| !is_done)))
+            Ok::<_, ApiError>((id, (!is_done).then_some(body)))
         });
         let (id, body) = decided.await??;
         let Some(body) = body else { return Ok(id) };

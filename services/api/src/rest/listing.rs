@@ -169,11 +169,11 @@ impl<T, I: Borrow<T> + Send + 'static> Page<T, I> {
         if first == 0 {
             json.raw("{").key(resource.name.rsplit('/').next().unwrap_or_default()).raw("[");
         }
-        for place in first..end {
+        for (place, item) in (first..).zip(&self.items[first..end]) {
             if place > 0 {
                 json.raw(",");
             }
-            resource.write(self.items[place].borrow(), columns, &context, &mut json);
+            resource.write(item.borrow(), columns, &context, &mut json);
         }
         if end == self.items.len() {
             json.raw("]");

@@ -105,7 +105,7 @@ pub(crate) fn key_file(directory: &Path, byte: u8) -> PathBuf {
 #[tokio::test(flavor = "multi_thread")]
 async fn requires_signed_urls_when_keys_are_set() {
     let directory = tempfile::tempdir().unwrap();
-    let key_files = [b'a', b'b'].map(|byte| key_file(directory.path(), byte));
+    let key_files = (*b"ab").map(|byte| key_file(directory.path(), byte));
     let cache = Cache::start_in(directory, |config| {
         config.url_key_files = key_files.to_vec();
     })
@@ -125,7 +125,7 @@ async fn requires_signed_urls_when_keys_are_set() {
         (response.status().as_u16(), response.bytes().await.unwrap().to_vec())
     };
     // Both keys must work, because processes rotate keys one at a time.
-    for byte in [b'a', b'b'] {
+    for byte in *b"ab" {
         let url = signed(&image.urls[0], byte, now + hour);
         for (path, length) in
             [("raw", disk.len() as u64), ("pack", image.resolved.as_ref().unwrap().pack_size_bytes)]

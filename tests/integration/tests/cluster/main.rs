@@ -1,8 +1,6 @@
 //! End-to-end tests on real processes: deployments, crashes, invalid input, corruption and
 //! restarts.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 mod access;
 mod anaconda;
 mod ansible;

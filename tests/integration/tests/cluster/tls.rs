@@ -319,9 +319,12 @@ async fn handshake(
 ) -> Result<CertificateDer<'static>, String> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(authority).unwrap();
-    let mut config = rustls::ClientConfig::builder_with_protocol_versions(&[version])
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let mut config =
+        rustls::ClientConfig::builder_with_provider(bessemer_runtime::tls::provider().into())
+            .with_protocol_versions(&[version])
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     let connection = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
     let name = ServerName::try_from("127.0.0.1").unwrap();

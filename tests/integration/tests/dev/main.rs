@@ -1,7 +1,5 @@
 //! `bessemer dev` and related commands, as used from two terminals.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 mod baselines;
 mod confirm;
 mod guide;
@@ -303,7 +301,7 @@ async fn exit_codes_distinguish_refusal_timeout_and_unreachable() {
 
 #[tokio::test]
 async fn a_machine_is_deployed_from_the_dashboard_and_followed_until_it_is_active() {
-    rustls::crypto::ring::default_provider().install_default().ok();
+    bessemer_runtime::install_tls_provider();
     let data = tempfile::tempdir().unwrap();
     let arguments = ["--listen", "127.0.0.1:0", "--machines", "1"];
     let dev = Dev::start(&arguments, data.path()).await;

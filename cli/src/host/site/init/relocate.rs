@@ -14,7 +14,7 @@ use crate::failure::Failure;
 pub(super) fn parse(text: &str) -> Result<(u64, IpAddr), ArgumentError> {
     let pair = text.split_once('=').and_then(|(id, address)| {
         let address: IpAddr = address.trim().parse().ok()?;
-        Some((id.trim().parse().ok()?, address)).filter(|_| !address.is_unspecified())
+        (!address.is_unspecified()).then_some((id.trim().parse().ok()?, address))
     });
     pair.ok_or(ArgumentError::NoMove)
 }

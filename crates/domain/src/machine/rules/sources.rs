@@ -97,7 +97,7 @@ impl State {
             node.deployment.as_ref()?.id
         } else {
             // An automated cleaning has the id of the order that led to it, and the site's steps.
-            Some(plan.id).filter(|_| plan.kind != PlanKind::Clean)?
+            (plan.kind != PlanKind::Clean).then_some(plan.id)?
         };
         let rights = self.parts(node.id).source_rights.get(&id)?;
         (!rights.has_site_firmware).then_some(&rights.project)

@@ -59,7 +59,7 @@ async fn console_is_exclusive_and_forwards_all_input() {
 
 /// A Redfish BMC whose system has this `SerialConsole`.
 fn redfish(told: Value) -> RedfishBmc {
-    rustls::crypto::ring::default_provider().install_default().ok();
+    bessemer_runtime::install_tls_provider();
     let bmc = RedfishSimulator::start(1).unwrap().bmcs()[0].clone();
     bmc.bend(SYSTEM, "/SerialConsole", told);
     bmc

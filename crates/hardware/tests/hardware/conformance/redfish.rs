@@ -136,7 +136,7 @@ async fn iso() -> String {
 /// The HTTP client needs a crypto provider even without TLS.
 fn install_tls_provider() {
     // Another test of this process may have installed it already.
-    rustls::crypto::ring::default_provider().install_default().ok();
+    bessemer_runtime::install_tls_provider();
 }
 
 #[tokio::test]

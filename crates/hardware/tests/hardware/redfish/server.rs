@@ -25,7 +25,7 @@ impl Server {
     /// A typical service with one machine, which is off.
     pub(crate) fn start() -> Self {
         // Another test of this process may have installed it already.
-        rustls::crypto::ring::default_provider().install_default().ok();
+        bessemer_runtime::install_tls_provider();
         Self(RedfishSimulator::start(1).unwrap().bmcs()[0].clone())
     }
 

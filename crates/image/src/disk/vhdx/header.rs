@@ -84,7 +84,7 @@ fn is_valid(structure: &mut [u8], mark: &[u8]) -> bool {
 fn parse_regions(table: &[u8], source_bytes: u64) -> Result<Regions, DiskFault> {
     let (mut metadata, mut block_table) = (None, None);
     let count = le32(table, 8);
-    let entries = table[16..].chunks_exact(REGION_ENTRY_BYTES);
+    let entries = table[16..].as_chunks::<REGION_ENTRY_BYTES>().0.iter();
     if count as usize > entries.len() {
         return Err(DiskFault::malformed("number of regions", count));
     }

@@ -42,7 +42,7 @@ impl Metadata {
             return Err(DiskFault::malformed("length of the metadata table", region.bytes));
         }
         let count = le16(&table, 10);
-        let entries = table[ENTRY_BYTES..].chunks_exact(ENTRY_BYTES);
+        let entries = table[ENTRY_BYTES..].as_chunks::<ENTRY_BYTES>().0.iter();
         if usize::from(count) > entries.len() {
             return Err(DiskFault::malformed("number of metadata items", count));
         }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_image::pack::ChunkRefused;
-use rustls::crypto::ring::default_provider;
+use bessemer_runtime::tls;
 use rustls::pki_types::{PrivatePkcs8KeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
@@ -64,7 +64,7 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     pub(crate) fn generate() -> io::Result<Self> {
-        let provider = default_provider();
+        let provider = tls::provider();
         let mut token = [0; 32];
         provider
             .secure_random
@@ -86,7 +86,7 @@ impl Credentials {
 pub(crate) async fn connect(address: &str, certificate: &[u8]) -> io::Result<TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots.add(certificate.into()).map_err(io::Error::other)?;
-    let config = ClientConfig::builder_with_provider(default_provider().into())
+    let config = ClientConfig::builder_with_provider(tls::provider().into())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(io::Error::other)?
         .with_root_certificates(roots)

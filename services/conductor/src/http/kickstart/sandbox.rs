@@ -7,6 +7,8 @@ use std::io::{self, Read as _, Write as _};
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
+use minijinja::syntax::SyntaxConfig;
+use minijinja::value::Serde;
 use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use serde::{Deserialize, Serialize};
@@ -100,7 +102,6 @@ pub fn is_renderer() -> bool {
 }
 
 /// Renders the template on standard input, within the limits of a template.
-#[must_use]
 pub fn render_kickstart() -> ExitCode {
     match answer() {
         Ok(()) => ExitCode::SUCCESS,
@@ -141,9 +142,10 @@ fn evaluate(job: &Job) -> Result<String, TemplateError> {
     // A misspelt name is an error, but `{% if ks_options.liveimg_url %}` may test an undefined one.
     environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
     environment.set_fuel(Some(FUEL));
-    environment.set_keep_trailing_newline(true);
+    let syntax = SyntaxConfig::builder().keep_trailing_newline(true).build();
+    environment.set_syntax(syntax.expect("the delimiters are the default ones"));
     environment.add_filter("quote", quote);
-    let text = environment.render_str(&job.template, &job.variables).map_err(|error| {
+    let text = environment.render_str(&job.template, Serde(&job.variables)).map_err(|error| {
         let line = error.line().map_or_else(String::new, |line| format!("line {line}: "));
         let expression = error.range().and_then(|range| job.template.get(range));
         let undefined = expression.filter(|_| error.kind() == ErrorKind::UndefinedError);

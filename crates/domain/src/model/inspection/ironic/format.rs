@@ -27,7 +27,7 @@ fn lookup<'a>(scope: &'a Value, field: &str) -> Option<&'a Value> {
         value = value.get(key).or_else(|| value.get(key.parse::<usize>().ok()?))?;
         rest = after;
     }
-    Some(value).filter(|_| !field.is_empty())
+    (!field.is_empty()).then_some(value)
 }
 
 /// The template with its fields filled in; `None` if one of them is missing. A template that is one
