@@ -42,7 +42,7 @@ def build_commit(commit: str) -> Path:
     # The archive has the commit's timestamps, so an interrupted build resumes where it stopped.
     run("git", "-C", REPOSITORY, "archive", "--output", directory / "source.tar", commit)
     run("tar", "-xf", directory / "source.tar", "-C", source)
-    if not target.exists() and (TARGET / "debug/deps").is_dir():
+    if not target.exists() and (TARGET / "debug/build").is_dir():
         _copy_dependencies(TARGET / "debug", target)
     # --workspace selects the same features of the dependencies as the working tree's tests.
     options = [f"--target-dir={target}", "--workspace", *(f"--bin={name}" for name in programs_of(source))]
@@ -102,10 +102,9 @@ def _copy_dependencies(debug: Path, target: Path) -> None:
     shutil.rmtree(staging, ignore_errors=True)
     with open(debug / ".cargo-lock", "a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        for name, pattern in (".fingerprint", "*"), ("build", "*"), ("deps", "lib*"):
-            destination = staging / "debug" / name
-            destination.mkdir(parents=True)
-            for path in (debug / name).glob(pattern):
-                if not path.name.startswith(("bessemer", "libbessemer")):
-                    run("cp", "--archive", "--reflink=auto", path, destination)
+        destination = staging / "debug/build"
+        destination.mkdir(parents=True)
+        for package in (debug / "build").iterdir():
+            if not package.name.startswith("bessemer"):
+                run("cp", "--archive", "--reflink=auto", package, destination)
     staging.rename(target)

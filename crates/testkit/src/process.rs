@@ -15,17 +15,17 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::network::Host;
 use crate::wait::wait_for;
 
-/// The program of that name: beside this one, or where a test finds it, one directory up.
+/// The program of that name: beside this one, or above the `build/PACKAGE/HASH/out` of a test.
 ///
 /// # Panics
 /// When it was not built: `cargo build --workspace --bins` does.
 #[must_use]
 pub fn binary(name: &str) -> PathBuf {
     let this = std::env::current_exe().expect("a running program has a path");
-    let directories = this.ancestors().skip(1).take(2);
+    let directories = this.ancestors().skip(1).take(5);
     directories
         .map(|directory| directory.join(name))
-        .find(|program| program.exists())
+        .find(|program| program.is_file())
         .unwrap_or_else(|| {
             panic!("no {name} near {}: build the workspace's programs", this.display())
         })
