@@ -133,7 +133,6 @@ impl Cluster {
     /// When a program is missing, or the cluster does not get ready in time. The error includes the
     /// tail of each log.
     pub async fn start(options: &Options) -> anyhow::Result<Self> {
-        // Another part of the test may have installed it.
         bessemer_runtime::install_tls_provider();
         let directory = tempfile::Builder::new().prefix("bessemer-").tempdir()?;
         let home = directory.path();

@@ -134,14 +134,9 @@ async fn iso() -> String {
 }
 
 /// The HTTP client needs a crypto provider even without TLS.
-fn install_tls_provider() {
-    // Another test of this process may have installed it already.
-    bessemer_runtime::install_tls_provider();
-}
-
 #[tokio::test]
 async fn redfish_driver_meets_contract() {
-    install_tls_provider();
+    bessemer_runtime::install_tls_provider();
     let emulator = Emulator::start();
     let iso = iso().await;
     let machine = emulator.ready(json!({"deploy_iso": iso})).await;
@@ -150,7 +145,7 @@ async fn redfish_driver_meets_contract() {
 
 #[tokio::test]
 async fn redfish_driver_meets_contract_with_network_boot() {
-    install_tls_provider();
+    bessemer_runtime::install_tls_provider();
     let emulator = Emulator::start();
     let machine = emulator.ready(json!({})).await;
     contract::holds(&machine, ONCE_BY_PXE, async || {
@@ -165,7 +160,7 @@ async fn redfish_driver_meets_contract_with_network_boot() {
 
 #[tokio::test]
 async fn redfish_machines_run_from_isos() {
-    install_tls_provider();
+    bessemer_runtime::install_tls_provider();
     let emulator = Emulator::start();
     let machine = emulator.ready(json!({})).await;
     let isos = [iso().await, iso().await];
@@ -187,7 +182,7 @@ async fn redfish_machines_run_from_isos() {
 
 #[tokio::test]
 async fn sets_virtual_media_and_indicator_over_redfish() {
-    install_tls_provider();
+    bessemer_runtime::install_tls_provider();
     let emulator = Emulator::start();
     let machine = emulator.ready(json!({})).await;
     let images = [iso().await, iso().await];
@@ -204,7 +199,7 @@ async fn sets_virtual_media_and_indicator_over_redfish() {
 
 #[tokio::test]
 async fn missing_iso_fails_permanently_with_bmc_message() {
-    install_tls_provider();
+    bessemer_runtime::install_tls_provider();
     let emulator = Emulator::start();
     let iso = format!("{}-not", iso().await);
     let info =
@@ -225,7 +220,7 @@ async fn missing_iso_fails_permanently_with_bmc_message() {
 
 #[tokio::test]
 async fn wrong_password_fails_permanently() {
-    install_tls_provider();
+    bessemer_runtime::install_tls_provider();
     let emulator = Emulator::start();
     emulator.ready(json!({})).await;
     let error = emulator.machine(json!({"redfish_password": "hunter2"})).is_on().await.unwrap_err();
@@ -237,7 +232,7 @@ async fn wrong_password_fails_permanently() {
 
 #[tokio::test]
 async fn trusts_only_self_signed_certificate_from_file() {
-    install_tls_provider();
+    bessemer_runtime::install_tls_provider();
     let (home, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let emulator = Emulator::start_with_own_certificate(home.path());
     let of = |home: &tempfile::TempDir| json!(home.path().join("certificate.pem").to_str());
@@ -256,7 +251,7 @@ async fn trusts_only_self_signed_certificate_from_file() {
 
 #[tokio::test]
 async fn a_pinned_certificate_is_accepted_and_no_other() {
-    install_tls_provider();
+    bessemer_runtime::install_tls_provider();
     let home = tempfile::tempdir().unwrap();
     let emulator = Emulator::start_with_own_certificate(home.path());
     let output = std::process::Command::new("openssl")
@@ -275,7 +270,7 @@ async fn a_pinned_certificate_is_accepted_and_no_other() {
 
 #[tokio::test]
 async fn old_tls_is_refused_with_its_cause() {
-    install_tls_provider();
+    bessemer_runtime::install_tls_provider();
     let home = tempfile::tempdir().unwrap();
     Emulator::start_with_own_certificate(home.path());
     let cases = [

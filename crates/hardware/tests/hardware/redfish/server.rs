@@ -24,7 +24,6 @@ impl Deref for Server {
 impl Server {
     /// A typical service with one machine, which is off.
     pub(crate) fn start() -> Self {
-        // Another test of this process may have installed it already.
         bessemer_runtime::install_tls_provider();
         Self(RedfishSimulator::start(1).unwrap().bmcs()[0].clone())
     }
