@@ -133,7 +133,6 @@ async fn iso() -> String {
     url
 }
 
-/// The HTTP client needs a crypto provider even without TLS.
 #[tokio::test]
 async fn redfish_driver_meets_contract() {
     bessemer_runtime::install_tls_provider();
