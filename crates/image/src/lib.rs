@@ -19,6 +19,7 @@ pub mod checksum_file;
 pub mod compression;
 pub mod digest;
 pub mod disk;
+pub mod file_system;
 pub mod format;
 pub mod oci;
 pub mod pack;

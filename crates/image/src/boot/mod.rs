@@ -2,6 +2,7 @@
 //!
 //! The image is untrusted, so every read is bounded. A boot mode is ruled out only where that is certain.
 
+mod cloud_init;
 mod el_torito;
 mod fat;
 
@@ -9,6 +10,7 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::cloud_init::has_cloud_init;
 use crate::ReadAt;
 use crate::format::{Content, PROBE_BYTES, probe};
 use crate::partition::{Extent, Geometry, Gpt, Mbr, PartitionType};
@@ -57,6 +59,9 @@ pub struct Boot {
     pub architectures: Vec<String>,
     /// A human-readable summary.
     pub summary: String,
+    /// The result of [`has_cloud_init`]. [`examine`] reads no file system, and leaves it unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cloud_init: Option<bool>,
 }
 
 /// A partition, and whether its type is that of an EFI system partition.
@@ -126,6 +131,7 @@ pub fn examine(image: &(impl ReadAt + ?Sized)) -> io::Result<Boot> {
         uefi: uefi || is_efi_iso,
         architectures,
         summary,
+        cloud_init: None,
     })
 }
 
@@ -228,7 +234,7 @@ fn loaders(
 }
 
 /// The name of the file system or volume format that begins at `offset_bytes`.
-fn recognise(
+pub(crate) fn recognise(
     image: &(impl ReadAt + ?Sized),
     offset_bytes: u64,
 ) -> io::Result<Option<&'static str>> {

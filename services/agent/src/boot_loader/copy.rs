@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use bessemer_image::ReadAt;
+use bessemer_image::file_system::open_ext4;
 use ext4_view::{Ext4, Ext4Error, PathBuf};
 
 use super::loader::{LOADERS, removable_loader};
@@ -25,15 +26,15 @@ const DEPTH_MAX: usize = 16;
 const COPY_BYTES: usize = 1 << 20;
 
 /// Refuses an image of one file system from which [`install`] could not copy a loader.
-pub(crate) fn check_present(image: Arc<impl ReadAt + 'static>) -> Result<(), TaskError> {
-    let image = filesystem::ext4::open_image(image).map_err(unreadable)?;
+pub(crate) fn check_present(image: Arc<impl ReadAt + Send + 'static>) -> Result<(), TaskError> {
+    let image = open_ext4(image).map_err(unreadable)?;
     Programs::of(&image).map(drop)
 }
 
 /// Makes `esp` an EFI system partition with the programs of the image on `root`.
 pub(crate) fn install(esp: OpenDisk, root: OpenDisk) -> Result<(), TaskError> {
     check_readable(filesystem::probe(&root)?.map(|found| found.name))?;
-    let image = filesystem::ext4::open(root).map_err(unreadable)?;
+    let image = open_ext4(Arc::new(root)).map_err(unreadable)?;
     let programs = Programs::of(&image)?;
     fat::make(&esp, "ESP")?;
     let mut copy = EfiCopy { image, volume: Fat::on(&esp), directories: BTreeSet::new() };

@@ -49,6 +49,16 @@ pub(crate) struct OpenDisk {
     is_block_device: bool,
 }
 
+impl bessemer_image::ReadAt for OpenDisk {
+    fn source_bytes(&self) -> u64 {
+        self.size_bytes
+    }
+
+    fn read_exact_at(&self, offset_bytes: u64, into: &mut [u8]) -> io::Result<()> {
+        self.read_at(into, offset_bytes).map_err(io::Error::other)
+    }
+}
+
 impl OpenDisk {
     /// Opens the block device or regular file at `path`.
     pub(crate) fn open(path: &Path) -> Result<Self, DiskError> {

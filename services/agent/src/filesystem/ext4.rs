@@ -1,11 +1,6 @@
-//! Creates ext4 with `mke2fs` and reads it in user space, because mounting an untrusted file system
-//! is unsafe.
+//! Creates ext4 with `mke2fs`.
 
 use std::process::Command;
-use std::sync::Arc;
-
-use bessemer_image::ReadAt;
-use ext4_view::{Ext4, Ext4Read};
 
 use super::FileSystemError;
 use crate::disk::OpenDisk;
@@ -21,38 +16,4 @@ pub(crate) fn make(part: &OpenDisk, label: &str) -> Result<(), FileSystemError> 
         .arg(part.path())
         .arg(format!("{}k", part.size_bytes() / 1024));
     run_checked(&mut command).map_err(fault)
-}
-
-/// Opens the ext2, ext3 or ext4 on `part` for reading.
-pub(crate) fn open(part: OpenDisk) -> Result<Ext4, ext4_view::Ext4Error> {
-    Ext4::load(Box::new(Reader(part)))
-}
-
-/// The ext4 (or ext2, ext3) that an image is, for reading.
-pub(crate) fn open_image(image: Arc<impl ReadAt + 'static>) -> Result<Ext4, ext4_view::Ext4Error> {
-    Ext4::load(Box::new(ImageReader(image)))
-}
-
-struct ImageReader<R>(Arc<R>);
-
-impl<R: ReadAt> Ext4Read for ImageReader<R> {
-    fn read(
-        &mut self,
-        start_byte: u64,
-        dst: &mut [u8],
-    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        Ok(self.0.read_exact_at(start_byte, dst)?)
-    }
-}
-
-struct Reader(OpenDisk);
-
-impl Ext4Read for Reader {
-    fn read(
-        &mut self,
-        start_byte: u64,
-        dst: &mut [u8],
-    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        Ok(self.0.read_at(dst, start_byte)?)
-    }
 }

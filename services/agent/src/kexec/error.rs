@@ -25,6 +25,8 @@ pub(crate) enum KexecError {
         #[source]
         source: io::Error,
     },
+    #[error("cloud-init, which confirms a kexec, was not found in the image")]
+    NoCloudInit,
     #[error("a simulated machine cannot start {0}")]
     Simulated(String),
 }

@@ -14,8 +14,11 @@ mod uki;
 mod volume;
 
 use std::io;
+use std::sync::Arc;
 
 use bessemer_domain::model::node::BootMode;
+use bessemer_image::boot::has_cloud_init;
+use bessemer_image::file_system::SharedImage;
 use bessemer_proto::v1::{LoadKernelReport, LoadKernelTask};
 use bessemer_runtime::telemetry;
 
@@ -43,6 +46,10 @@ pub(crate) fn load(
     // A plug-in may have written through a partition's device.
     disk.drop_cache()?;
     let entry = default_entry(&disk, machine.boot_mode() != BootMode::Bios.as_str())?;
+    // A system that does not call after the jump would lose its power.
+    if has_cloud_init(&(Arc::new(disk) as SharedImage)) != Some(true) {
+        return Err(KexecError::NoCloudInit.into());
+    }
     // Its kernel is that of the host.
     if machine.is_simulated() {
         return Err(KexecError::Simulated(entry.name).into());
