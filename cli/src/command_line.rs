@@ -89,7 +89,8 @@ struct Global {
     /// Caller name for the event history, if the site requires neither certificates nor tokens.
     #[arg(long, env = "BESSEMER_ACTOR", global = true, help_heading = "Global options")]
     actor: Option<String>,
-    /// At a terminal, show the preview of a destructive command, and ask. `init`, `context save` and
+    /// At a terminal, a command asks before a system or a used disk is lost. With `true`, so does
+    /// each one that stops a system or writes a disk; with `false`, none. `init`, `context save` and
     /// `context use` store it in the context
     #[arg(
         long,
@@ -290,10 +291,10 @@ impl Global {
         let actor = self.actor.clone().or_else(|| context.actor.clone());
         let actor = actor.or_else(|| std::env::var("USER").ok());
         let actor = actor.as_deref().unwrap_or("anonymous");
-        let confirms = self.confirm.or(context.confirm) == Some(true);
+        let confirm = self.confirm.or(context.confirm).into();
         let mut session =
             Session::new(&api, actor, self.output, &self.credentials.clone().or(context))?;
-        session.asks = confirms && crate::confirm::terminal(false).is_some();
+        session.confirm = confirm;
         Ok(session)
     }
 

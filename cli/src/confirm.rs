@@ -9,11 +9,56 @@ use tonic::Code;
 
 use crate::failure::Failure;
 use crate::output::escaped;
+use crate::session::Session;
 
 /// Maximum number of names in the prompt.
 const NAMES_MAX: usize = 10;
 
 const ANSWER_BYTES_MAX: u64 = 256;
+
+/// The commands that ask, if a person can answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Confirm {
+    /// None: `--confirm=false` or `--yes`.
+    Never,
+    /// Those that destroy a system or a used disk, or remove a host. This is the default.
+    OnLoss,
+    /// Also those that only stop a system, or write to a cleaned machine: `--confirm`.
+    Always,
+}
+
+impl From<Option<bool>> for Confirm {
+    fn from(given: Option<bool>) -> Self {
+        given.map_or(Self::OnLoss, |it| if it { Self::Always } else { Self::Never })
+    }
+}
+
+/// The option of each command that may ask.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct Yes {
+    /// Do not ask for confirmation. Without a terminal there is no question.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl Yes {
+    pub(crate) const fn apply_to(self, confirm: Confirm) -> Confirm {
+        if self.yes { Confirm::Never } else { confirm }
+    }
+
+    /// The setting for a command that does not read standard input itself.
+    pub(crate) fn at_terminal(self, session: &Session) -> Confirm {
+        terminal(false).map_or(Confirm::Never, |_| self.apply_to(session.confirm))
+    }
+
+    /// Asks about something that cannot be undone, and has no preview.
+    pub(crate) fn ask(self, session: &Session, question: &str) -> Result<(), Failure> {
+        match self.at_terminal(session) {
+            Confirm::Never => Ok(()),
+            Confirm::OnLoss | Confirm::Always => ask(question, io::stdin()),
+        }
+    }
+}
 
 /// The terminal on which a person can answer, if there is one.
 pub(crate) fn terminal(is_stdin_used: bool) -> Option<Box<dyn Read>> {
@@ -28,10 +73,10 @@ pub(crate) fn terminal(is_stdin_used: bool) -> Option<Box<dyn Read>> {
 /// The question of `apply`. Returns if the person agrees.
 pub(crate) fn destruction(names: &[&str], terminal: impl Read) -> Result<(), Failure> {
     let question = format!("This destroys the data on the disks of {}. Continue?", listed(names));
-    ask(&question, terminal).map_err(|it| it.hint("--yes skips the question"))
+    ask(&question, terminal)
 }
 
-/// The question of `--confirm`, below a preview. `action` is a verb such as `undeploy`.
+/// The question below a preview. `action` is a verb such as `undeploy`.
 pub(crate) fn action(action: &str, names: &[&str]) -> Result<(), Failure> {
     ask(&question(action, names), io::stdin())
 }
@@ -73,7 +118,7 @@ fn ask(question: &str, terminal: impl Read) -> Result<(), Failure> {
     if read.is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
         return Ok(());
     }
-    Err(Failure::refused("not confirmed; nothing was done"))
+    Err(Failure::refused("not confirmed; nothing was done").hint("--yes skips the question"))
 }
 
 #[cfg(test)]

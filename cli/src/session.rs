@@ -108,8 +108,8 @@ pub(crate) struct Session {
     pub is_secure: bool,
     /// Whether the caller authenticates with a token.
     pub has_token: bool,
-    /// Whether `--confirm` is on, and a person can answer.
-    pub asks: bool,
+    /// The commands that ask at a terminal.
+    pub confirm: crate::confirm::Confirm,
     pub transport: Transport,
     token: Option<String>,
     cluster_id: Option<uuid::Uuid>,
@@ -146,7 +146,7 @@ impl Session {
             actor,
             is_secure: transport.is_secure(),
             has_token: token.is_some(),
-            asks: false,
+            confirm: crate::confirm::Confirm::Never,
             transport,
             token,
             cluster_id: credentials.cluster_id,

@@ -118,6 +118,7 @@ def render(services: Mapping[str, list[Table]]) -> Iterator[str]:
 def defaults(programs: Path, program: str) -> dict[str, str]:
     with tempfile.TemporaryDirectory() as directory:
         Path(directory, "secret").write_text("s" * 32)
+        Path(directory, "keys").write_bytes(subprocess.check_output([programs / "bessemer", "secrets", "key"]))
         for arguments in (["init"], ["issue", "member", "1", "--host", "127.0.0.1"]):
             pki = [str(programs / "bessemer"), "pki", *arguments, "--dir", directory]
             subprocess.run(pki, env={}, check=True, capture_output=True)

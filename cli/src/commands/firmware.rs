@@ -135,7 +135,7 @@ fn drift(fleet: &FleetFirmware, is_wide: bool) -> Table {
 
 /// Reads every node, also if some cannot be read.
 async fn refresh(session: &Session, selection: &Selection) -> Result<(), Failure> {
-    let selected = selection.resolve(session).await?;
+    let selected = selection.resolve_for(session, "read").await?;
     let label = |node: &String| match &selected {
         SelectedNodes::Many(batch) => batch.labels.get(node).unwrap_or(node).clone(),
         SelectedNodes::One(_) => node.clone(),

@@ -66,6 +66,8 @@ pub(crate) enum HostCommand {
         /// Do not wait until its nodes and images have moved.
         #[arg(long, help_heading = "Safety")]
         force: bool,
+        #[command(flatten)]
+        yes: crate::confirm::Yes,
         /// Stop waiting after this time; the retirement continues.
         #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "30m")]
         timeout: Duration,
@@ -95,7 +97,8 @@ impl HostCommand {
                 &HOSTS,
             ),
             Self::JoinToken { valid_for } => join_token(session, valid_for).await,
-            Self::Retire { id, force, timeout } => {
+            Self::Retire { id, force, yes, timeout } => {
+                yes.ask(session, &format!("Retire host {id}? It can never return with its data."))?;
                 retire(session, message!(v1::RetireHostRequest { id, force }), timeout).await
             }
             Self::PrepareReboot { id, cancel, timeout } => {
@@ -108,7 +111,7 @@ impl HostCommand {
             Self::RotateAuthority => {
                 rotate(session, Credential::Authority, "authority").await?;
                 eprintln!(
-                    "Give clients the new ca.pem and NATS password, issue their certificates again, and save the new join.json."
+                    "Give clients the new ca.pem and NATS password, issue their certificates again, and save the new join.json. The new first token is in dashboard-token."
                 );
                 Ok(())
             }

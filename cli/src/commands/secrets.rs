@@ -51,11 +51,10 @@ impl SecretsCommand {
         }
         if !rotated.nodes_with_old_steps.is_empty() {
             let message = format!(
-                "the old key is still needed: deploy steps of {} have secrets, which stay as they \
-                 were stored",
+                "the old key is still needed: the running operations of {} have steps with secrets",
                 rotated.nodes_with_old_steps.join(", ")
             );
-            return Err(Failure::failed(message).hint("keep it until these nodes are redeployed"));
+            return Err(Failure::failed(message).hint("keep it until these have ended"));
         }
         Ok(())
     }

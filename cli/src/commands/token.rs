@@ -140,9 +140,10 @@ impl Issue {
                 .and_then(|it| UNIX_EPOCH.checked_add(Duration::from_secs(it)))
                 .map(Into::into),
         });
-        // A token file needs no cluster, so the line is printed in any case.
-        let is_recorded = !offline && record(session, token).await?;
+        let is_recorded = !offline;
         if is_recorded {
+            let hint = "no token was issued; --offline only prints a line for token_file";
+            record(session, token).await.map_err(|it| it.hint(hint))?;
             eprintln!("{live_note}");
         }
         if format.is_data() {
@@ -160,26 +161,11 @@ impl Issue {
     }
 }
 
-/// Returns false if no cluster with TLS has confirmed the token. Fails only if the caller may not
-/// issue it, since such a caller cannot add its line to the members' files either.
-async fn record(
-    session: Result<Session, Failure>,
-    token: v1::AccessToken,
-) -> Result<bool, Failure> {
-    let request = message!(v1::IssueTokenRequest { token: Some(token) });
-    let failure = match session {
-        Ok(session) if !session.is_secure => return Ok(false),
-        Ok(session) => match session.client.issue_token(request).await {
-            Ok(_) => return Ok(true),
-            Err(error) if error.reason() == Some("PERMISSION_DENIED") => {
-                return Err(
-                    Failure::from(error).hint("--offline only prints a line for token_file")
-                );
-            }
-            Err(error) => error.into(),
-        },
-        Err(failure) => failure,
-    };
-    eprintln!("warning: the cluster has not confirmed the token: {}", failure.message());
-    Ok(false)
+async fn record(session: Result<Session, Failure>, token: v1::AccessToken) -> Result<(), Failure> {
+    let session = session?;
+    if !session.is_secure {
+        return Err(Failure::refused("only a site with TLS records tokens"));
+    }
+    session.client.issue_token(message!(v1::IssueTokenRequest { token: Some(token) })).await?;
+    Ok(())
 }

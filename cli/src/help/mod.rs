@@ -48,7 +48,6 @@ pub(crate) fn report(mut error: clap::Error, arguments: &[OsString]) -> ExitCode
         }
         _ => {
             suggest_synonym(&mut error);
-            suggest_no_question(&mut error);
             error.exit()
         }
     }
@@ -67,17 +66,6 @@ fn suggest_synonym(error: &mut clap::Error) {
     {
         error
             .insert(ContextKind::SuggestedSubcommand, ContextValue::String(format!("node {verb}")));
-    }
-}
-
-/// Other programs skip their question with `--yes`.
-fn suggest_no_question(error: &mut clap::Error) {
-    let typed = error.get(ContextKind::InvalidArg).map(ToString::to_string);
-    if error.kind() == ErrorKind::UnknownArgument
-        && matches!(typed.as_deref(), Some("--yes" | "-y"))
-    {
-        let tip = "--confirm=false skips the question";
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
 }
 

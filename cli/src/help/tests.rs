@@ -119,11 +119,3 @@ fn release_suggests_undeploy() {
     let text = error.to_string();
     assert!(text.contains("node undeploy") && !text.contains("delete"), "{text}");
 }
-
-#[test]
-fn yes_suggests_the_option_that_skips_the_question() {
-    let mut error =
-        CommandLine::try_parse_from(["bessemer", "node", "undeploy", "a", "--yes"]).unwrap_err();
-    suggest_no_question(&mut error);
-    assert!(error.to_string().contains("tip: --confirm=false"), "{error}");
-}

@@ -4,7 +4,6 @@
 //! many nodes. No request can bring a sealed value, so a copy of one is of no use to a client.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{ConfigDrive, FieldChange, JsonMap};
 use bessemer_wire::mask::{CONFIG_DRIVE, MASK};
@@ -71,24 +70,6 @@ pub fn shown_drive(
         }
     });
     (drive, error)
-}
-
-/// The config drive that a command brings.
-pub fn requested_drive(body: &mut CommandBody) -> Option<&mut ConfigDrive> {
-    match body {
-        CommandBody::WithTerms { order, .. } => requested_drive(order),
-        CommandBody::Provision {
-            verb:
-                ProvisionVerb::Adopt(spec)
-                | ProvisionVerb::Deploy(spec)
-                | ProvisionVerb::Rebuild(Some(spec)),
-            ..
-        }
-        | CommandBody::ProvideAndDeploy { spec, .. }
-        | CommandBody::StageImage { spec, .. } => spec.config_drive.as_mut(),
-        CommandBody::CreateRollout { spec, .. } => spec.deployment.config_drive.as_mut(),
-        _ => None,
-    }
 }
 
 /// The node of a command that sets `instance_info.configdrive`, and the values that it gives.

@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use bessemer_wire::format_version::TextFormat;
 use ring::aead::{CHACHA20_POLY1305, LessSafeKey, UnboundKey};
+use ring::hmac;
 
 const FORMAT: TextFormat = TextFormat { name: "bessemer-keys", version: 1 };
 
@@ -25,6 +26,8 @@ const OTHERS: u32 = 0o007;
 pub(crate) struct Key {
     pub(crate) id: String,
     pub(crate) key: LessSafeKey,
+    /// Derives the nonces of the values that must stay equal when they are sealed.
+    pub(crate) nonces: hmac::Key,
     digest: String,
 }
 
@@ -171,7 +174,9 @@ fn key(line: &str) -> Option<Key> {
     }
     let key = UnboundKey::new(&CHACHA20_POLY1305, &bytes).ok()?;
     let digest = BASE64.encode(ring::digest::digest(&ring::digest::SHA256, &bytes));
-    Some(Key { id: id.to_owned(), key: LessSafeKey::new(key), digest })
+    let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &bytes), b"bessemer nonces");
+    let nonces = hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref());
+    Some(Key { id: id.to_owned(), key: LessSafeKey::new(key), nonces, digest })
 }
 
 /// A new key as a line of the file, with a name of its own.

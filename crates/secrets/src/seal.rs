@@ -5,14 +5,18 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{FieldChange, JsonMap, RequestedStep, Step};
+use bessemer_domain::model::node::{FieldChange, JsonMap, RequestedStep, change_private_map};
 use bessemer_domain::model::resource::Edit;
+use bessemer_domain::model::secret::{Private, is_secret_in};
 use bessemer_domain::{CommandBody, Invalid};
 use bessemer_wire::mask::{self, SEALED_PREFIX as PREFIX};
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 use serde_json::Value;
+use uuid::Uuid;
 
 use crate::KeyRing;
+use crate::keys::Key;
+use crate::private_text::{change_requested, open_text, steps_of};
 
 /// A secret that cannot be opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -39,6 +43,10 @@ pub(crate) struct Binding<'a> {
 }
 
 impl Binding<'_> {
+    /// For the values that templates and rollouts give to many nodes.
+    pub(crate) const SHARED: Binding<'static> =
+        Binding { node: NodeId::new(Uuid::nil()), path: "a private value" };
+
     fn aad(&self) -> Aad<String> {
         Aad::from(format!("{}/{}", self.node, self.path))
     }
@@ -51,6 +59,17 @@ impl KeyRing {
     /// # Errors
     /// [`Invalid`] naming a field whose sealed value does not belong there.
     pub fn seal(&self, body: &mut CommandBody) -> Result<(), Invalid> {
+        let node = node_of_steps(body.order());
+        steps_of(body).into_iter().try_for_each(|step| self.seal_step(node, step))?;
+        self.seal_secrets(body)?;
+        let mut error = None;
+        change_requested(body, &mut |kind, text| {
+            error = self.seal_text(kind, text).or_else(|| error.take())
+        });
+        error.map_or(Ok(()), |it| Err(Invalid::new("request", "", it.to_string())))
+    }
+
+    fn seal_secrets(&self, body: &mut CommandBody) -> Result<(), Invalid> {
         match body {
             CommandBody::CreateNode { node, spec, .. } => {
                 self.seal_map(*node, "driver_info", &mut spec.driver_info)?;
@@ -61,10 +80,10 @@ impl KeyRing {
                     FieldChange::DriverInfo(map) => self.seal_map(*node, "driver_info", map),
                     FieldChange::InstanceInfo(map) => self.seal_map(*node, "instance_info", map),
                     FieldChange::DriverInfoKey(key, Some(value)) => {
-                        self.seal_value(*node, "driver_info", key, value)
+                        self.seal_value(*node, "driver_info", (key, mask::is_secret(key)), value)
                     }
                     FieldChange::InstanceInfoKey(key, Some(value)) => {
-                        self.seal_value(*node, "instance_info", key, value)
+                        self.seal_value(*node, "instance_info", (key, mask::is_secret(key)), value)
                     }
                     _ => Ok(()),
                 })
@@ -75,58 +94,48 @@ impl KeyRing {
                 let path = format!("volume_targets.{id}.properties");
                 self.seal_map(spec.node, &path, &mut spec.properties)
             }
-            CommandBody::Provision { node, verb, .. } => match verb {
-                ProvisionVerb::Adopt(spec)
-                | ProvisionVerb::Deploy(spec)
-                | ProvisionVerb::Rebuild(Some(spec)) => {
-                    self.seal_steps(*node, &mut spec.deploy_steps)
-                }
-                ProvisionVerb::Service(steps) => self.seal_steps(*node, steps),
-                ProvisionVerb::Clean(steps) => {
-                    let requested = steps.iter_mut().filter_map(|step| match step {
-                        Step::Plugin(step) => Some(&mut **step),
-                        _ => None,
-                    });
-                    self.seal_steps(*node, requested)
-                }
-                _ => Ok(()),
-            },
-            CommandBody::WithTerms { order, .. } => self.seal(order),
-            CommandBody::ProvideAndDeploy { node, spec, .. } => {
-                self.seal_steps(*node, &mut spec.deploy_steps)
+            CommandBody::Provision { verb: ProvisionVerb::Rescue { password_hash }, .. } => {
+                let sealed = self.seal_whole(password_hash);
+                *password_hash =
+                    sealed.map_err(|it| Invalid::new("rescue_password", "", it.to_string()))?;
+                Ok(())
             }
-            // A secret is bound to one node, so a rollout cannot carry any.
-            CommandBody::CreateRollout { spec, .. } => {
-                spec.deployment.deploy_steps.iter().try_for_each(refuse_secrets)
-            }
+            CommandBody::WithTerms { order, .. } => self.seal_secrets(order),
             _ => Ok(()),
         }
     }
 
-    fn seal_steps<'a>(
+    /// Seals a step's arguments for a node, or without one for all.
+    pub(crate) fn seal_step(
         &self,
-        node: NodeId,
-        steps: impl IntoIterator<Item = &'a mut RequestedStep>,
+        node: Option<NodeId>,
+        step: &mut RequestedStep,
     ) -> Result<(), Invalid> {
-        steps.into_iter().try_for_each(|step| {
-            let path = args_of(step);
-            self.seal_map(node, &path, &mut step.args)
-        })
+        let path = args_of(step);
+        self.seal_map(node.unwrap_or(Binding::SHARED.node), &path, &mut step.args)?;
+        let mut error = None;
+        change_private_map(&mut step.args, &mut |kind, text| {
+            error = self.seal_text(kind, text).or_else(|| error.take())
+        });
+        error.map_or(Ok(()), |it| Err(Invalid::new(&path, "", it.to_string())))
     }
 
     fn seal_map(&self, node: NodeId, path: &str, map: &mut JsonMap) -> Result<(), Invalid> {
-        map.iter_mut().try_for_each(|(key, value)| self.seal_value(node, path, key, value))
+        let secrets: Vec<_> = map.keys().map(|key| is_secret_in(map, key)).collect();
+        let mut entries = map.iter_mut().zip(secrets);
+        entries.try_for_each(|((key, value), is_secret)| {
+            self.seal_value(node, path, (key, is_secret), value)
+        })
     }
 
     fn seal_value(
         &self,
         node: NodeId,
         above: &str,
-        key: &str,
+        (key, is_secret): (&str, bool),
         value: &mut Value,
     ) -> Result<(), Invalid> {
         let path = format!("{above}.{key}");
-        let is_secret = mask::is_secret(key);
         if is_secret || (sealed(value).is_some() && mask::may_be_sealed(key)) {
             let place = Binding { node, path: &path };
             if value.is_null() {
@@ -136,7 +145,7 @@ impl KeyRing {
             let plain = match sealed_by {
                 None => value.clone(),
                 Some(key) => {
-                    let opened = self.open_one(&place, value).map_err(|error| {
+                    let opened = self.open_secret(&place, value).map_err(|error| {
                         Invalid::new(&field_of(&path), mask::MASK, error.to_string())
                     })?;
                     if self.keys().first().is_some_and(|newest| newest.id == key) {
@@ -157,18 +166,43 @@ impl KeyRing {
         }
         match value {
             Value::Object(map) => self.seal_map(node, &path, map),
-            Value::Array(items) => {
-                items.iter_mut().try_for_each(|item| self.seal_value(node, above, key, item))
-            }
+            Value::Array(items) => items
+                .iter_mut()
+                .try_for_each(|item| self.seal_value(node, above, (key, false), item)),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Ok(()),
         }
     }
 
+    /// The argument of a step may come from a template or a rollout, which is for no single node.
+    fn open_secret(&self, place: &Binding<'_>, value: &Value) -> Result<Value, NotOpened> {
+        self.open_one(place, value).or_else(|error| match place.path.starts_with("steps.") {
+            true => self.open_one(&Binding { node: Binding::SHARED.node, ..*place }, value),
+            false => Err(error),
+        })
+    }
+
     pub(crate) fn seal_one(&self, place: &Binding<'_>, plain: &Value) -> Option<Value> {
+        self.seal_with(place, plain, |_, _| Some(bessemer_random::bytes()))
+    }
+
+    /// Gives the same ciphertext for the same value. The nonce is a keyed digest of the value, so no
+    /// two values share one.
+    pub(crate) fn seal_repeatably(&self, plain: &Value) -> Option<Value> {
+        self.seal_with(&Binding::SHARED, plain, |key, bytes| {
+            ring::hmac::sign(&key.nonces, bytes).as_ref().first_chunk().copied()
+        })
+    }
+
+    fn seal_with(
+        &self,
+        place: &Binding<'_>,
+        plain: &Value,
+        nonce: fn(&Key, &[u8]) -> Option<[u8; NONCE_LEN]>,
+    ) -> Option<Value> {
         let keys = self.keys();
         let newest = keys.first()?;
-        let nonce = bessemer_random::bytes();
         let mut bytes = plain.to_string().into_bytes();
+        let nonce = nonce(newest, &bytes)?;
         let unique = Nonce::assume_unique_for_key(nonce);
         newest.key.seal_in_place_append_tag(unique, place.aad(), &mut bytes).ok()?;
         let encoded = BASE64.encode([&nonce[..], &bytes].concat());
@@ -196,12 +230,14 @@ fn field_of(path: &str) -> String {
     if path.starts_with("steps.") { path.to_owned() } else { format!("spec.{path}") }
 }
 
-fn refuse_secrets(step: &RequestedStep) -> Result<(), Invalid> {
-    let masked = mask::masked(&step.args);
-    let secret = step.args.iter().find(|(key, value)| masked.get(*key) != Some(*value));
-    let Some((key, _)) = secret else { return Ok(()) };
-    let reason = "is a secret, which is sealed for one node: deploy those nodes one by one";
-    Err(Invalid::new(&format!("{}.{key}", args_of(step)), mask::MASK, reason))
+/// The node whose steps a command brings. Those of a template or a rollout are for many.
+const fn node_of_steps(body: &CommandBody) -> Option<NodeId> {
+    match body {
+        CommandBody::Provision { node, .. } | CommandBody::ProvideAndDeploy { node, .. } => {
+            Some(*node)
+        }
+        _ => None,
+    }
 }
 
 /// The path of a step's arguments.
@@ -230,17 +266,15 @@ pub(crate) fn sealed(value: &Value) -> Option<(&str, &str)> {
 /// Whether any secret in `driver_info` or `instance_info` is stored in the clear.
 #[must_use]
 pub fn has_unsealed(map: &JsonMap) -> bool {
-    fn is_unsealed(key: &str, value: &Value) -> bool {
+    fn is_unsealed(is_secret: bool, value: &Value) -> bool {
         match value {
-            Value::String(text) => {
-                mask::is_secret(key) && !text.is_empty() && sealed(value).is_none()
-            }
+            Value::String(text) => is_secret && !text.is_empty() && sealed(value).is_none(),
             Value::Object(map) => has_unsealed(map),
-            Value::Array(items) => items.iter().any(|item| is_unsealed(key, item)),
+            Value::Array(items) => items.iter().any(|item| is_unsealed(is_secret, item)),
             Value::Null | Value::Bool(_) | Value::Number(_) => false,
         }
     }
-    map.iter().any(|(key, value)| is_unsealed(key, value))
+    map.iter().any(|(key, value)| is_unsealed(is_secret_in(map, key), value))
 }
 
 /// Unseals the secrets in `driver_info`. Plaintext values are returned unchanged.
@@ -277,9 +311,15 @@ pub(crate) fn opened_value(
     let path = format!("{above}.{key}");
     match value {
         Value::String(_) if sealed(value).is_some() && mask::may_be_sealed(key) => match keys {
-            Some(keys) => keys.open_one(&Binding { node, path: &path }, value),
+            Some(keys) => keys.open_secret(&Binding { node, path: &path }, value),
             None => Err(NotOpened::NoKeys { place: path }),
         },
+        Value::String(text)
+            if text.contains(PREFIX) && !key.ends_with("_address") && key != mask::CONFIG_DRIVE =>
+        {
+            let mut text = text.clone();
+            open_text(keys, Private::Url, &mut text).map_or_else(|| Ok(text.into()), Err)
+        }
         Value::Object(map) => Ok(Value::Object(opened_map(keys, node, &path, map)?)),
         Value::Array(items) => {
             items.iter().map(|item| opened_value(keys, node, above, key, item)).collect()
@@ -296,7 +336,8 @@ pub fn keys_needed(text: &str) -> std::collections::BTreeSet<&str> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
+    use bessemer_domain::model::node::Step;
     use bessemer_domain::model::volume::VolumeTargetSpec;
     use serde_json::json;
     use uuid::Uuid;
@@ -304,7 +345,7 @@ mod tests {
     use super::*;
     use crate::generate_key;
 
-    fn ring(lines: &[&str]) -> (tempfile::NamedTempFile, KeyRing) {
+    pub(crate) fn ring(lines: &[&str]) -> (tempfile::NamedTempFile, KeyRing) {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), lines.join("\n")).unwrap();
         let ring = KeyRing::open(file.path()).unwrap();
@@ -459,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_secrets_in_rollout() {
+    fn seals_secrets_in_rollout_for_any_node() {
         let (_file, ring) = ring(&[&generate_key()]);
         let rollout = |args: Value| -> CommandBody {
             let deployment = json!({
@@ -472,10 +513,15 @@ mod tests {
             let data = json!({"rollout": Uuid::nil(), "spec": spec, "nodes": []});
             serde_json::from_value(json!({"type": "create_rollout", "data": data})).unwrap()
         };
-        ring.seal(&mut rollout(json!({"version": "7"}))).unwrap();
-        let refused = ring.seal(&mut rollout(json!({"license_key": "hunter2"}))).unwrap_err();
-        assert_eq!(refused.field, "steps.flash.args.license_key");
-        assert!(!refused.to_string().contains("hunter2"));
+        let args = json!({"license_key": "hunter2", "version": "7"});
+        let mut body = rollout(args.clone());
+        ring.seal(&mut body).unwrap();
+        assert!(!serde_json::to_string(&body).unwrap().contains("hunter2"));
+        let sealed = &body.deployment_mut().unwrap().deploy_steps[0];
+        for number in [1, 2] {
+            let opened = opened_step(Some(&ring), node(number), sealed).unwrap();
+            assert_eq!(Value::Object(opened.args), args);
+        }
     }
 
     #[test]

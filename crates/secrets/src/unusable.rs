@@ -26,8 +26,16 @@ pub fn unusable_keys(keys: Option<&KeyRing>, state: &State) -> Vec<String> {
         let path = format!("volume_targets.{}.properties", target.id);
         trial.map(target.spec.node, &path, &target.spec.properties);
     }
-    for (_, drive) in state.config_drives().filter(|(_, it)| it.has_sealed_parts()) {
-        drive.clone().change_private_parts(|part, value| {
+    for (_, mut request) in state.stored_requests() {
+        request.change_private(&mut |kind, text| {
+            for part in crate::sealed_parts(kind, text) {
+                let name = part.split(':').nth(2).unwrap_or_default();
+                let works = trial.has_opened.entry(name.to_owned()).or_default();
+                *works = *works || crate::opened_whole(keys, &part).is_ok();
+            }
+        });
+        let Some(mut drive) = request.spec.config_drive else { continue };
+        drive.change_private_parts(|part, value| {
             if let Some((name, _)) = sealed(value) {
                 let works = trial.has_opened.entry(name.to_owned()).or_default();
                 *works = *works || open_part(keys, part, value).is_ok();

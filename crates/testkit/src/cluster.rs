@@ -58,10 +58,8 @@ pub struct Options {
     pub conductor_environment: Vec<(String, String)>,
     /// Extra TOML for the image caches.
     pub cache_config: String,
-    /// Whether to use TLS, with a CA created for this cluster.
+    /// Whether to use TLS, with a CA, a sealing key and a URL key created for this cluster.
     pub tls: bool,
-    /// Whether secrets are sealed before they enter the log; needs TLS.
-    pub sealed: bool,
 }
 
 impl Options {
@@ -69,7 +67,7 @@ impl Options {
     /// It has one member, one conductor, one image cache and no NATS.
     #[must_use]
     pub fn site() -> Self {
-        Self { members: 1, conductors: 1, nats: false, tls: true, sealed: true, ..Self::default() }
+        Self { members: 1, conductors: 1, nats: false, tls: true, ..Self::default() }
     }
 
     /// [`Self::site`] with three members, two conductors and NATS.
@@ -96,7 +94,6 @@ impl Default for Options {
             conductor_environment: Vec::new(),
             cache_config: String::new(),
             tls: false,
-            sealed: false,
         }
     }
 }
@@ -468,16 +465,22 @@ impl Cluster {
     }
 }
 
-/// With TLS, creates a CA, an empty token file, optional sealing keys, and an admin's transport.
+/// With TLS, creates a CA, an empty token file, the keys, and an admin's transport.
 fn secure(home: &Path, options: &Options) -> anyhow::Result<(Security, Transport)> {
     let own = options.network.own_address().to_string();
     let more_hosts = [own].into_iter().chain(options.agents_reach.clone()).collect();
     if !options.tls {
-        let open = Security { more_hosts, pki: None, token_file: None, secret_keys_file: None };
+        let open = Security {
+            more_hosts,
+            pki: None,
+            token_file: None,
+            secret_keys_file: None,
+            url_key_file: None,
+        };
         return Ok((open, Transport::plain()));
     }
-    let secret_keys_file = options.sealed.then(|| home.join("secret-keys"));
-    if let Some(path) = &secret_keys_file {
+    let [secret_keys_file, url_key_file] = ["secret-keys", "url-key"].map(|it| Some(home.join(it)));
+    for path in secret_keys_file.iter().chain(&url_key_file) {
         let output = Command::new(binary("bessemer")).args(["secrets", "key"]).output()?;
         std::fs::write(path, output.stdout)?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
@@ -488,7 +491,7 @@ fn secure(home: &Path, options: &Options) -> anyhow::Result<(Security, Transport
     pki.issue("admin", COMMAND_USER, &[])?;
     let transport = pki.transport("admin", "test")?;
     let (pki, token_file) = (Some(pki), Some(token_file));
-    Ok((Security { more_hosts, pki, token_file, secret_keys_file }, transport))
+    Ok((Security { more_hosts, pki, token_file, secret_keys_file, url_key_file }, transport))
 }
 
 impl Drop for Cluster {

@@ -55,6 +55,7 @@ pub(crate) struct Security {
     pub(crate) pki: Option<Pki>,
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) secret_keys_file: Option<PathBuf>,
+    pub(crate) url_key_file: Option<PathBuf>,
 }
 
 impl Security {
@@ -168,7 +169,12 @@ pub(crate) async fn start_caches(
              advertised_url = \"{scheme}://{host}:{port}\"\n\
              file_roots = [\"{home}\"]\n\
              peers = {peers:?}\n\
-             {more}{tls}",
+             {url_key}{more}{tls}",
+            url_key = security
+                .url_key_file
+                .iter()
+                .map(|it| format!("url_key_files = [{it:?}]\n"))
+                .collect::<String>(),
             scheme = security.scheme(),
             tls = security.table("image-cache", &number.to_string(), &place)?,
             data = home.join(&name).display(),
@@ -219,6 +225,9 @@ pub(crate) fn start_conductor(
         steps = home.join("steps.d").display(),
     );
     config.push_str(&options.conductor_config);
+    config.extend(
+        security.url_key_file.iter().map(|it| format!("[signed_urls]\nkey_file = {it:?}\n")),
+    );
     if let Some(nats) = nats {
         config.push_str(&format!("[nats]\nurl = \"{}\"\n", nats.url()));
         if let Some(pki) = &security.pki {

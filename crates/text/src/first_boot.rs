@@ -21,12 +21,43 @@ const HEADERS: [&str; 12] = [
     "-----begin",
 ];
 
-/// The warning for this user data and these OpenSSH keys of the meta data, if there is one.
+/// How user data starts in base64: the headers, gzip, and JSON.
+const ENCODED_HEADERS: [&str; 8] =
+    ["I2Nsb3Vk", "IyE", "I2luY2x1", "IyMgdGVt", "Q29udGVu", "H4sI", "eyJ", "ewo"];
+
+/// Words of a cloud-config that gives a login by other means than the keys of the meta data.
+const LOGINS: [&str; 6] = [
+    "authorized_keys",
+    "authorized-keys",
+    "passw",
+    "ssh_import_id",
+    "ssh-import-id",
+    "TrustedUserCAKeys",
+];
+
+/// A part of a config drive that will have no effect.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The effect, the cause and the remedy.
+    pub message: String,
+    /// False if the image may have its own program for the data, or the system has another login.
+    pub is_certain: bool,
+}
+
+/// The finding for this user data and these OpenSSH keys of the meta data, if there is one.
 #[must_use]
-pub fn warning(user_data: &[u8], keys: &[&str]) -> Option<String> {
-    let ignored = |cause: &str| Some(format!("the user data will have no effect: {cause}"));
+pub fn examine(user_data: &[u8], keys: &[&str]) -> Option<Finding> {
+    let finding = |(cause, is_certain): (&str, bool)| Finding {
+        message: format!("the user data will have no effect: {cause}"),
+        is_certain,
+    };
+    let ignored = |cause: &str| Some(finding((cause, true)));
     if [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\xfe\xff"].iter().any(|it| user_data.starts_with(it)) {
-        return ignored("it starts with a byte-order mark; save it as UTF-8 without one");
+        // Cloudbase-Init and PowerShell accept one.
+        return Some(finding((
+            "it starts with a byte-order mark; save it as UTF-8 without one",
+            false,
+        )));
     }
     // Compressed, or for a program that we do not know.
     if user_data.contains(&0) || user_data.trim_ascii().is_empty() {
@@ -45,7 +76,7 @@ pub fn warning(user_data: &[u8], keys: &[&str]) -> Option<String> {
         let is_known = HEADERS.iter().any(|header| lower.starts_with(header))
             || lower.contains("mime-version:")
             || (is_template && lower.starts_with('{'));
-        return if is_known { None } else { unknown_format(text).and_then(ignored) };
+        return if is_known { None } else { unknown_format(text).map(finding) };
     }
     if std::str::from_utf8(user_data).is_err() {
         return ignored("the cloud-config is not UTF-8");
@@ -56,13 +87,18 @@ pub fn warning(user_data: &[u8], keys: &[&str]) -> Option<String> {
         Ok(config) => {
             let is_listed = |key: &&str| key.split(' ').nth(1).is_some_and(|it| text.contains(it));
             let cause = without_login(&config).filter(|_| !keys.iter().all(is_listed))?;
-            Some(format!("the SSH key will open no account: {cause}"))
+            let is_certain = !LOGINS.iter().any(|word| text.contains(word));
+            Some(Finding {
+                message: format!("the SSH key will open no account: {cause}"),
+                is_certain,
+            })
         }
     }
 }
 
-/// The cause for text without a header; `None` if Ignition or Talos reads it.
-fn unknown_format(text: &str) -> Option<&'static str> {
+/// The cause for text without a header, and whether it is certain. `None` if Ignition or Talos
+/// reads the text.
+fn unknown_format(text: &str) -> Option<(&'static str, bool)> {
     let has_line = |start: &str| text.lines().any(|line| line.starts_with(start));
     let json = serde_json::from_str::<serde_json::Value>(text);
     if json.is_ok_and(|it| it.get("ignition").is_some()) || has_line("version: v1alpha1") {
@@ -70,14 +106,15 @@ fn unknown_format(text: &str) -> Option<&'static str> {
     }
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte);
     Some(if has_line("#cloud-config") || has_line("# cloud-config") {
-        "`#cloud-config` must be its first line, without a space"
+        ("`#cloud-config` must be its first line, without a space", true)
     } else if has_line("variant:") {
-        "it is a Butane file; convert it to Ignition with `butane`"
+        ("it is a Butane file; convert it to Ignition with `butane`", has_line("version:"))
     } else if text.len() >= 16 && text.bytes().all(is_base64) {
-        "it is base64; decode it first"
+        ("it is base64; decode it first", ENCODED_HEADERS.iter().any(|it| text.starts_with(it)))
     } else {
-        "cloud-init needs a first line such as `#cloud-config` or `#!/bin/sh`, and Ignition needs \
-         valid JSON; ignore this if the image has its own program for it"
+        let cause = "cloud-init needs a first line such as `#cloud-config` or `#!/bin/sh`, and Ignition \
+                     needs valid JSON; ignore this if the image has its own program for it";
+        (cause, false)
     })
 }
 
@@ -134,8 +171,13 @@ mod tests {
             ("#cloud-config\nusers: []", "lacks `default`"),
             ("#cloud-config\nallow_public_ssh_keys: no", "allow_public_ssh_keys"),
         ] {
-            let found = warning(text.as_bytes(), &[KEY]).unwrap_or_default();
-            assert!(found.contains(cause), "{text}: {found}");
+            let found = examine(text.as_bytes(), &[KEY]).unwrap();
+            assert!(found.message.contains(cause), "{text}: {found:?}");
+            let is_doubtful = ["needs a first line", "byte-order mark"].contains(&cause);
+            assert_eq!(found.is_certain, !is_doubtful, "{text}");
+        }
+        for text in ["#cloud-config\nusers: [{name: ops, passwd: x}]", "0123456789abcdef"] {
+            assert!(!examine(text.as_bytes(), &[KEY]).unwrap().is_certain, "{text}");
         }
     }
 
@@ -151,8 +193,8 @@ mod tests {
             r#"{"ignition": {"version": "3.4.0"}}"#,
             "#ps1_sysnative\r\nexit\r\n",
         ] {
-            assert_eq!(warning(text.as_bytes(), &[KEY]), None, "{text}");
+            assert_eq!(examine(text.as_bytes(), &[KEY]), None, "{text}");
         }
-        assert_eq!(warning(b"#cloud-config\nusers: [ops]", &[]), None);
+        assert_eq!(examine(b"#cloud-config\nusers: [ops]", &[]), None);
     }
 }

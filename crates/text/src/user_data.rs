@@ -25,6 +25,7 @@ pub enum UserDataError {
 /// [`UserDataError`] for a broken cloud-config, or text in a code page.
 pub fn checked(bytes: Vec<u8>) -> Result<Vec<u8>, UserDataError> {
     let (text, validity) = unicode(&bytes);
+    let text = with_header_first(&text).map_or(text, Into::into);
     let first_line = text.trim_start().split_inclusive('\n').next().unwrap_or_default();
     let first = first_line.trim_end().to_ascii_lowercase();
     if first == "# cloud-config" {
@@ -47,6 +48,22 @@ pub fn checked(bytes: Vec<u8>) -> Result<Vec<u8>, UserDataError> {
     Ok(text.into_bytes())
 }
 
+/// YAML linters ask for `---` at the top, and people put a comment there. cloud-init reads only the
+/// first line, so the header is moved up. `None` if it is there already, or the text has none.
+fn with_header_first(text: &str) -> Option<String> {
+    let mut lines: Vec<_> = text.trim_start().split_inclusive('\n').collect();
+    let is_preamble = |line: &&&str| {
+        let line = line.trim_end();
+        ["", "---", "#"].contains(&line) || line.starts_with("# ") || line.starts_with("%YAML")
+    };
+    let at = lines.iter().take_while(is_preamble).count();
+    let header = lines.get(at).filter(|it| at > 0 && it.ends_with('\n'))?;
+    header.trim_end().eq_ignore_ascii_case("#cloud-config").then(|| {
+        lines[..=at].rotate_right(1);
+        lines.concat()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -64,6 +81,16 @@ mod tests {
         ] {
             assert_eq!(checked(same.into()).unwrap(), same);
         }
+    }
+
+    #[test]
+    fn header_after_a_document_marker_or_a_comment_is_moved_up() {
+        for preamble in ["---\n", "# Owned by ops.\n\n---\n"] {
+            let repaired = checked(format!("{preamble}#cloud-config\na: 1\n").into()).unwrap();
+            assert_eq!(repaired, format!("#cloud-config\n{preamble}a: 1\n").as_bytes());
+        }
+        let script = b"#!/bin/sh\ncat <<END\n#cloud-config\nEND\n";
+        assert_eq!(checked(script.into()).unwrap(), script);
     }
 
     #[test]

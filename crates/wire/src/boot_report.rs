@@ -1,16 +1,35 @@
 //! Tells from a deployment's config drive that its system will not report its boot.
 
-use bessemer_domain::model::node::{DeploymentSpec, Step};
+use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, Step};
 use bessemer_proto::v1;
 use serde_json::Value;
 
 use crate::deployment::spec_to_proto;
 use crate::user_data::unzipped;
 
-/// Why the deployment waits for a call that will not be made. Its BMC may still report the boot.
+/// Whether the image is known to have no cloud-init.
 #[must_use]
-pub fn obstacle(spec: &DeploymentSpec) -> Option<&'static str> {
-    spec.boot_timeout_seconds?;
+pub fn lacks_cloud_init(image: Option<&v1::ImageBoot>) -> bool {
+    image.is_some_and(|it| it.cloud_init == Some(false))
+}
+
+/// The warning for a config drive that the image has no program for. Its own scripts may read it.
+#[must_use]
+pub fn unread_drive(spec: &DeploymentSpec, image: Option<&v1::ImageBoot>) -> Option<&'static str> {
+    let has_content = spec.config_drive.as_ref().is_some_and(ConfigDrive::may_give_login);
+    (has_content && lacks_cloud_init(image)).then_some(
+        "the image has no cloud-init, so the SSH keys and the user data have no effect unless it \
+         has its own program for the config drive; use an image with cloud-init",
+    )
+}
+
+/// Why the system will not make its call. Its BMC may still report the boot. `image` describes the
+/// prepared image, if that is known.
+#[must_use]
+pub fn obstacle(spec: &DeploymentSpec, image: Option<&v1::ImageBoot>) -> Option<&'static str> {
+    if lacks_cloud_init(image) {
+        return Some("its image has no cloud-init");
+    }
     let is_disabled = spec
         .deploy_steps
         .iter()

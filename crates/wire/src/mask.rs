@@ -1,7 +1,7 @@
 //! Secrets in `driver_info` and `instance_info`: masked in responses, and restored in updates.
 
 use bessemer_domain::model::node::{FieldChange, JsonMap};
-use bessemer_domain::model::secret::{self, holds_secret, is_secret_key};
+use bessemer_domain::model::secret::{self, holds_secret, is_secret_in, is_secret_key};
 use bessemer_domain::{CommandBody, Invalid};
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ pub fn is_secret(key: &str) -> bool {
 /// sealed public values, such as `bootc_authorized_keys`. A site can seal config drives.
 #[must_use]
 pub fn may_be_sealed(key: &str) -> bool {
-    is_secret_key(key) || is_secret(key) || key == CONFIG_DRIVE
+    is_secret_key(key) || is_secret(key) || [CONFIG_DRIVE, "content", "value"].contains(&key)
 }
 
 /// Whether the entry has such a key at any depth.
@@ -79,7 +79,10 @@ fn check_address(key: &str, value: &Value) -> Result<(), Invalid> {
 /// The object with a mask in the place of every secret, however deep.
 #[must_use]
 pub fn masked(object: &JsonMap) -> JsonMap {
-    object.iter().map(|(key, value)| (key.clone(), masked_value(key, value))).collect()
+    let shown = |key: &str, value| {
+        if is_secret_in(object, key) { MASK.into() } else { masked_value(key, value) }
+    };
+    object.iter().map(|(key, value)| (key.clone(), shown(key, value))).collect()
 }
 
 pub(crate) fn masked_value(key: &str, value: &Value) -> Value {

@@ -1,8 +1,7 @@
 //! Finds the secret arguments of a step, so that they are masked in whatever its plug-in prints.
 
+use bessemer_domain::model::secret::is_secret_in;
 use serde_json::Value;
-
-use crate::mask::is_secret;
 
 /// The gaps of a shorter secret would make the output unreadable, and reveal the secret.
 const SECRET_BYTES_MIN: usize = 4;
@@ -31,7 +30,7 @@ fn below(value: &Value, is_hidden: bool) -> Vec<String> {
     match value {
         Value::Object(fields) => fields
             .iter()
-            .flat_map(|(key, value)| below(value, is_hidden || is_secret(key)))
+            .flat_map(|(key, value)| below(value, is_hidden || is_secret_in(fields, key)))
             .collect(),
         Value::Array(items) => items.iter().flat_map(|it| below(it, is_hidden)).collect(),
         Value::String(text) if is_hidden => vec![text.clone()],

@@ -33,6 +33,7 @@ pub fn to_proto(preview: Preview, node: v1::Node) -> v1::OrderPreview {
     message.digest = preview.digest.unwrap_or_default();
     message.boots = u32::try_from(preview.boots).unwrap_or(u32::MAX);
     message.would_fail = preview.would_fail;
+    message.loses_data = preview.loses_data;
     message.is_unverifiable = preview.is_unverifiable;
     message.notes = preview.notes;
     if preview.start == Some(Start::Kexec) {

@@ -5,6 +5,7 @@
 //! readers, logs, pages and support bundles.
 
 use bessemer_domain::model::node::JsonMap;
+pub use bessemer_domain::model::secret::is_bios_password;
 pub use bessemer_text::redact::{markup, text, without_login};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -54,6 +55,10 @@ pub fn object(object: &mut JsonMap) {
                     value(file);
                 }
             }
+            // The template itself, and not its URL.
+            ("ks_template", Value::String(text)) if text.contains(char::is_whitespace) => {
+                MASK.clone_into(text)
+            }
             ("configdrive", drive) => *drive = MASK.into(),
             ("meta_data" | "vendor_data", Value::Object(data)) => {
                 data.values_mut().for_each(|it| *it = MASK.into())
@@ -86,17 +91,6 @@ pub fn copy<T: Serialize + DeserializeOwned>(stored: &T) -> Result<T, Failure> {
     let mut json = serde_json::to_value(stored).map_err(failed)?;
     value(&mut json);
     serde_json::from_value(json).map_err(failed)
-}
-
-/// Whether a BIOS setting is a password, or its hash or salt, as opposed to a switch such as `PasswordStatus`.
-#[must_use]
-pub fn is_bios_password(name: &str, value: &Value) -> bool {
-    const SWITCH_VALUES: [&str; 7] = ["", "enabled", "disabled", "locked", "unlocked", "yes", "no"];
-    let name = name.to_ascii_lowercase();
-    ["password", "passwd", "passphrase"].iter().any(|word| name.contains(word))
-        && value
-            .as_str()
-            .is_some_and(|it| !SWITCH_VALUES.contains(&it.to_ascii_lowercase().as_str()))
 }
 
 /// Masks the passwords among BIOS settings.

@@ -1,8 +1,11 @@
 //! Rollouts.
 
+use bessemer_domain::machine::rules::rollout::is_missed;
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Verb};
+use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::rollout::ON_REQUEST;
 use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, KeyLimit, Limits, Rollout, RolloutSpec, Schedule, Stage, Standing,
 };
@@ -34,6 +37,7 @@ pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
             verb: rollout.spec.verb.to_string(),
             deployment: deployment.map(deployment::shown_spec),
             canary,
+            no_canary: canary == 0,
             max_in_flight,
             max_failed_percent: Some(max_failed_percent),
             health_check: check.map(health_check_to_proto),
@@ -112,6 +116,7 @@ fn status(state: &State, rollout: &Rollout) -> v1::RolloutStatus {
         succeeded_count: count(rollout.succeeded()),
         failed_count: count(rollout.failures.len()),
         skipped_count: count(rollout.plan.skipped.len()),
+        missed_count: missed_count(rollout, state.terms_of_rollout(rollout.id)),
         failed_max: count(rollout.spec.limits.failures_max(rollout.plan.nodes.len())),
         waiting_on: rollout::waiting_on(state, rollout).map(|wait| v1::WaitingOn {
             what: wait.what,
@@ -151,6 +156,13 @@ pub fn turn_to_proto(
         "running".clone_into(&mut node.state);
     }
     node
+}
+
+/// The value of `RolloutStatus.missed_count` for a rollout with these terms.
+#[must_use]
+pub fn missed_count(rollout: &Rollout, terms: Option<&Terms>) -> u32 {
+    let missed = rollout.plan.skipped.iter().filter(|it| is_missed(terms, &it.reason));
+    u32::try_from(missed.count()).unwrap_or(u32::MAX)
 }
 
 /// One item of [`Rollout::stages`] as a message.
@@ -227,7 +239,7 @@ pub fn spec_for_runbooks(request: &v1::CreateRolloutRequest) -> Result<RolloutSp
 fn limits_from_proto(given: &v1::RolloutSpec) -> Limits {
     let usual = Limits::default();
     Limits {
-        canary: or(given.canary, usual.canary),
+        canary: if given.no_canary { 0 } else { or(given.canary, usual.canary) },
         max_in_flight: or(given.max_in_flight, usual.max_in_flight),
         max_failed_percent: given.max_failed_percent.unwrap_or(usual.max_failed_percent),
     }
@@ -268,8 +280,8 @@ pub fn failure_from_proto(report: &v1::ReportHealthRequest) -> Result<Option<Str
 /// [`Invalid`] if `reason` is too long.
 pub fn skip_reason_from_proto(request: &v1::RolloutNodeRequest) -> Result<String, Invalid> {
     Ok(match bounded("reason", &request.reason, SHORT_CHARACTERS_MAX)?.as_str() {
-        "" => "on request".to_owned(),
-        reason => format!("on request: {reason}"),
+        "" => ON_REQUEST.to_owned(),
+        reason => format!("{ON_REQUEST}: {reason}"),
     })
 }
 

@@ -111,6 +111,11 @@ fn one_from_proto(
             "is the mask of a secret, which a list of steps does not have; give the secret";
         return Err(Invalid::new(&format!("args.{name}"), mask::MASK, reason));
     }
+    let is_sealed = |value: &serde_json::Value| value.to_string().contains(mask::SEALED_PREFIX);
+    if let Some((name, _)) = args.iter().find(|(_, value)| is_sealed(value)) {
+        let reason = "is a sealed value, which no request can bring; give the secret";
+        return Err(Invalid::new(&format!("args.{name}"), mask::MASK, reason));
+    }
     let name = name_from_proto(step)?;
     if name == "raid.apply_configuration" {
         read_raid_config(&mut args)?;

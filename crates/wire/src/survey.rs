@@ -88,6 +88,7 @@ pub fn survey_from_proto(disks: Vec<v1::SurveyedDisk>) -> Survey {
 pub fn policy_to_proto(
     rules: DiskRules,
     root: &RootRequest,
+    left: Option<&bessemer_domain::model::node::Disk>,
     previewed: Option<&PreviewedDisks>,
 ) -> v1::DiskPolicy {
     let shown = |it: &ShownDisk| {
@@ -98,6 +99,7 @@ pub fn policy_to_proto(
     };
     let history = message!(v1::DiskHistory {
         earlier: root.earlier.iter().map(disk_to_proto).collect(),
+        left: left.map(disk_to_proto),
         is_rebuild: root.replaced.is_some(),
         replaced: root.replaced.iter().flat_map(|it| &it.disks).map(disk_to_proto).collect(),
         previewed: previewed.iter().flat_map(|it| &it.disks).map(shown).collect(),

@@ -137,6 +137,15 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "rollout.node_dismissed" => {
             format!("failed node {} no longer counts: {}", text("node"), text("reason"))
         }
+        "node.boot_token_rule_changed" if data["is_required"] == true => {
+            "its agent needs the token of its virtual media".to_owned()
+        }
+        "node.boot_token_rule_changed" => "its agent needs no boot token".to_owned(),
+        "node.system_disk_found" => format!(
+            "the adopted system is on {} {}",
+            data["disk"]["name"].as_str().unwrap_or_default(),
+            data["disk"]["serial"].as_str().unwrap_or_default()
+        ),
         "node.root_disk_chosen" => format!(
             "root disk: {} {}",
             data["disk"]["name"].as_str().unwrap_or_default(),
@@ -145,6 +154,9 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "rollout.terms_recorded" => "content and options recorded".to_owned(),
         "node.config_drive_resealed" | "rollout.config_drive_resealed" => {
             "config drive sealed with the newest key".to_owned()
+        }
+        "node.request_resealed" | "rollout.request_resealed" => {
+            "request sealed with the newest key".to_owned()
         }
         "node.source_resolved" => "checksum file read".to_owned(),
         "node.image_digest_recorded" => "raw digest of the image recorded".to_owned(),

@@ -83,8 +83,8 @@ api:
 
 conductor:
   ramdiskDir: /usr/share/bessemer/ramdisk
-  # A volume for operation logs, such as {size: 1Gi, className: ""}. Without one, a restart loses
-  # them. To add it to an existing release, follow docs/guides/kubernetes.md.
+  # The volume for operation logs, such as {size: 1Gi, className: ""}. With {}, a new release gets
+  # 1Gi, and an existing one keeps what it has. With false there is none, and a restart loses them.
   storage: {}
   config:
     fast_track: {enabled: true}
@@ -104,7 +104,7 @@ imageCache:
 admin:
   enabled: true
   # An interval of 0 disables backups.
-  backup: {intervalMinutes: 720, keep: 14, compress: false}
+  backup: {intervalMinutes: 720, keep: 14, compress: true}
   storage: {size: 10Gi, className: ""}
   resources:
     requests: {cpu: 10m, memory: 64Mi}

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bessemer_domain::model::node::BootMode;
-use bessemer_domain::model::survey::{Fate, Location, Shortfall, Survey, SurveyedDisk, Work, plan};
+use bessemer_domain::model::survey::{
+    Fate, Home, Location, Shortfall, Survey, SurveyedDisk, Work, plan,
+};
 use bessemer_proto::v1::{Disk, DiskPolicy, Inventory, NetworkInterface};
 use bessemer_runtime::proxy::{InvalidProxy, Proxy};
 use bessemer_runtime::tls::Transport;
@@ -228,6 +230,27 @@ impl Machine {
     pub(crate) fn replaced_disk(&self, survey: &Survey) -> Option<usize> {
         let request = root_request_from_proto(&self.disk_policy).resolved(survey);
         request.home?.find(survey, &request.missing, &Shortfall::default())
+    }
+
+    /// The disk with the system before and its fate, unless that is the `written` one.
+    pub(crate) fn left_disk(
+        &self,
+        written: &str,
+    ) -> Option<(bessemer_domain::model::node::Disk, Fate)> {
+        let left = disk_from_proto(self.disk_policy.history.as_ref()?.left.clone()?);
+        let survey = &self.survey();
+        let missing = root_request_from_proto(&self.disk_policy).resolved(survey).missing;
+        let index = Home::find_left(&left, survey, &missing)?;
+        let disk = &survey.disks[index].disk;
+        if disk.name == written || survey.is_member(disk) {
+            return None;
+        }
+        let planned = self.plan_unchecked(survey.clone(), &Work::new(None, Fate::AtRisk));
+        let shown = previewed_from_proto(&self.disk_policy).map(|it| it.disks).unwrap_or_default();
+        let is_promised = shown.iter().any(|it| {
+            it.fate == Fate::Kept && Home::find_left(&it.disk, survey, &missing) == Some(index)
+        });
+        Some((disk.clone(), if is_promised { Fate::Kept } else { planned.plan.fates[index].fate }))
     }
 
     /// The disk that matches the hints, among those that the task may write to.

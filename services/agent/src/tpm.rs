@@ -10,6 +10,8 @@ use std::path::Path;
 use bessemer_domain::model::cleaning::CLEAR_TPM;
 use bessemer_domain::model::node::{JsonMap, OfferedStep};
 
+use bessemer_proto::v1::EraseDevicesTask;
+
 use crate::machine::Machine;
 use crate::task::{TaskError, blocking};
 
@@ -48,8 +50,7 @@ pub(crate) fn offered() -> OfferedStep {
 }
 
 pub(crate) async fn run(machine: &Machine) -> Result<JsonMap, TaskError> {
-    // The TPM that a simulated machine sees is its host's.
-    let has_tpm = !machine.is_simulated() && Path::new(DEVICE).exists();
+    let has_tpm = has_tpm(machine);
     blocking(move || {
         let cleared = if has_tpm { clear() } else { Err(TpmError::Missing) };
         cleared.map_err(|error| TaskError::StepFailed {
@@ -58,6 +59,29 @@ pub(crate) async fn run(machine: &Machine) -> Result<JsonMap, TaskError> {
     })
     .await?;
     Ok(JsonMap::from_iter([("cleared".to_owned(), true.into())]))
+}
+
+/// Clears the TPM if the task asks for that, and describes the result. A failure does not fail the
+/// erasure: many firmwares forbid clearing.
+pub(crate) fn after_erasure(machine: &Machine, task: &EraseDevicesTask) -> Option<String> {
+    (task.clears_tpm && has_tpm(machine)).then(|| clear_unless_needed(task, clear))
+}
+
+fn clear_unless_needed(task: &EraseDevicesTask, clear: fn() -> Result<(), TpmError>) -> String {
+    if task
+        .disk_policy
+        .as_ref()
+        .is_some_and(|it| !it.skip.is_empty() || !it.skip_volumes.is_empty())
+    {
+        return "the TPM is kept, because it may have the key of a disk that is kept".to_owned();
+    }
+    clear()
+        .map_or_else(|it| format!("the TPM is not cleared: {it}"), |()| "the TPM is cleared".into())
+}
+
+/// The TPM that a simulated machine sees is its host's.
+fn has_tpm(machine: &Machine) -> bool {
+    !machine.is_simulated() && Path::new(DEVICE).exists()
 }
 
 fn clear() -> Result<(), TpmError> {
@@ -85,5 +109,22 @@ fn send(device: &mut File, command: &[u8]) -> Result<Vec<u8>, TpmError> {
         0x98e | 0x9a2 | 0x921 => Err(TpmError::Lockout),
         0x120 => Err(TpmError::Disabled),
         code => Err(TpmError::Refused(code)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_proto::v1::DiskPolicy;
+
+    use super::*;
+
+    #[test]
+    fn erasure_clears_the_tpm_unless_a_disk_is_protected() {
+        let mut task = EraseDevicesTask::default();
+        assert_eq!(clear_unless_needed(&task, || Ok(())), "the TPM is cleared");
+        assert!(clear_unless_needed(&task, || Err(TpmError::Disabled)).contains("is not cleared"));
+        task.disk_policy =
+            Some(DiskPolicy { skip_volumes: vec!["data".into()], ..Default::default() });
+        assert!(clear_unless_needed(&task, || panic!("it was cleared")).contains("is kept"));
     }
 }

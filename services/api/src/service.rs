@@ -24,7 +24,8 @@ use tower::Layer;
 
 use crate::background::host_metrics::HostMetrics;
 use crate::background::{
-    allocations, clocks, expiry, health, hosts, images, metrics, retention, return_guard, site,
+    allocations, clocks, expiry, health, hosts, images, metrics, retention, return_guard, sealing,
+    site,
 };
 use crate::config::Timing;
 use crate::grpc::wrong_port;
@@ -174,6 +175,15 @@ impl Parts {
             ("rest_listen", config.rest_listen),
             ("metrics_listen", config.metrics_listen),
         ])?;
+        if transport.is_secure() && config.secret_keys_file.is_none() {
+            let reason = "is required with TLS, or passwords would be stored in the clear; write the \
+                          output of `bessemer secrets key` to a file, and name it here and in \
+                          each conductor's configuration";
+            return Err(StartError::Config {
+                field: "secret_keys_file",
+                reason: reason.to_owned(),
+            });
+        }
         let proxy = Proxy::new(config.proxy.as_deref(), &config.no_proxy)
             .map(|own| ProxyChoice::new(own, SiteFiles::beside(config.tls.ca_file.as_deref())))
             .map_err(|error| StartError::Config { field: "proxy", reason: error.to_string() })?;
@@ -356,6 +366,7 @@ async fn run(
     tasks.spawn(clocks::run(Arc::clone(&api)));
     tasks.spawn(return_guard::run(Arc::clone(&api)));
     tasks.spawn(allocations::run(Arc::clone(&api)));
+    tasks.spawn(sealing::run(Arc::clone(&api)));
     tasks.spawn(expiry::run(Arc::clone(&api)));
     tasks.spawn(site::follow(Arc::clone(&api)));
     tasks.spawn(site::follow_provider(Arc::clone(&api)));

@@ -1,22 +1,20 @@
 //! Examines how a prepared image can boot, by reading from its pack.
 
+use std::borrow::Borrow;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use bessemer_image::ReadAt;
 use bessemer_image::boot::{self, Boot};
 use bessemer_image::pack::{ChunkDecoder, ChunkIndex, Manifest};
+use bessemer_image::{ReadAt, SourceFile};
 use bessemer_proto::v1;
 
 /// Examines an image. A pack that cannot be read gives `None`; serving it will find the damage and heal it.
 pub(crate) fn examine(manifest: &Manifest, pack: &Path) -> Option<Boot> {
-    let examined = File::open(pack).and_then(|file| {
-        let reading = Mutex::new(Reading { decoder: ChunkDecoder::new()?, last: None });
-        boot::examine(&RawImage { manifest, file, reading })
-    });
+    let file = File::open(pack).and_then(SourceFile::new);
+    let examined = file.and_then(|file| boot::examine(&RawImage::new(manifest, file)?));
     let warn =
         |error: &io::Error| tracing::warn!(pack = %pack.display(), %error, "image not examined");
     examined.inspect_err(warn).ok()
@@ -30,13 +28,14 @@ pub(crate) fn to_proto(boot: &Boot) -> v1::ImageBoot {
         uefi: boot.uefi,
         architectures: boot.architectures.clone(),
         summary: boot.summary.clone(),
+        cloud_init: boot.cloud_init,
     }
 }
 
 /// The raw image in a pack.
-struct RawImage<'a> {
-    manifest: &'a Manifest,
-    file: File,
+pub(crate) struct RawImage<M, P> {
+    manifest: M,
+    pack: P,
     reading: Mutex<Reading>,
 }
 
@@ -46,22 +45,28 @@ struct Reading {
     last: Option<(ChunkIndex, Vec<u8>)>,
 }
 
-impl RawImage<'_> {
+impl<M: Borrow<Manifest>, P: ReadAt> RawImage<M, P> {
+    pub(crate) fn new(manifest: M, pack: P) -> io::Result<Self> {
+        let reading = Mutex::new(Reading { decoder: ChunkDecoder::new()?, last: None });
+        Ok(Self { manifest, pack, reading })
+    }
+
     fn decode(&self, index: ChunkIndex, decoder: &mut ChunkDecoder) -> io::Result<Vec<u8>> {
-        let chunk = self.manifest.chunk(index).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let manifest = self.manifest.borrow();
+        let chunk = manifest.chunk(index).ok_or(io::ErrorKind::UnexpectedEof)?;
         let mut raw = vec![0; chunk.raw_bytes];
         if !chunk.is_zero {
             let mut frame = vec![0; chunk.frame_bytes];
-            self.file.read_exact_at(&mut frame, chunk.frame_offset_bytes)?;
-            decoder.decode(self.manifest, index, &frame, &mut raw).map_err(io::Error::other)?;
+            self.pack.read_exact_at(chunk.frame_offset_bytes, &mut frame)?;
+            decoder.decode(manifest, index, &frame, &mut raw).map_err(io::Error::other)?;
         }
         Ok(raw)
     }
 }
 
-impl ReadAt for RawImage<'_> {
+impl<M: Borrow<Manifest> + Sync, P: ReadAt> ReadAt for RawImage<M, P> {
     fn source_bytes(&self) -> u64 {
-        self.manifest.raw_bytes()
+        self.manifest.borrow().raw_bytes()
     }
 
     fn read_exact_at(&self, mut offset_bytes: u64, mut into: &mut [u8]) -> io::Result<()> {

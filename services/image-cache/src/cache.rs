@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_image::permit::{PermitKey, masked};
 use bessemer_proto::v1;
+use bessemer_runtime::config::Reloaded;
 
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -47,7 +48,7 @@ pub(crate) struct Shared {
     pub(crate) replicas: Replicas,
     pub(crate) shares: Shares,
     /// The keys that verify permits. If empty, reads need no permit.
-    pub(crate) permit_keys: Vec<PermitKey>,
+    pub(crate) permit_keys: Vec<Reloaded<PermitKey>>,
     pub(crate) metrics: Metrics,
     pub(crate) jobs: Jobs,
     slots: Slots,
@@ -61,7 +62,7 @@ impl Shared {
         base_url: String,
         origins: Origins,
         replicas: Replicas,
-        permit_keys: Vec<PermitKey>,
+        permit_keys: Vec<Reloaded<PermitKey>>,
         cancelled: CancellationToken,
     ) -> std::io::Result<Arc<Self>> {
         let layout = Layout::open(&config.data_dir)?;

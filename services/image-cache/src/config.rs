@@ -52,7 +52,7 @@ pub struct Config {
     /// Send rate limit for each machine; 0 is no limit. A machine is identified by its signed URL's deployment, or else by
     /// its address.
     pub client_limit_bytes_per_second: u64,
-    /// Files with signing keys of at least 32 bytes. If any is set, images are served only at URLs signed with one of them.
+    /// Files with signing keys of at least 32 bytes. Images are served only at URLs signed with one of them. Required with TLS.
     /// The cache signs its own requests to peers with the first.
     pub url_key_files: Vec<PathBuf>,
     /// Whether MD5 checksums are accepted, as in Ironic. Their use logs a warning, because MD5 collisions can be

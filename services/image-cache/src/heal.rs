@@ -250,7 +250,7 @@ async fn heal(shared: &Arc<Shared>, id: ManifestDigest, entry: &Entry) -> Result
     match preparation.run_decoder(work, source, growth).await? {
         Answer::Repaired { frames } => Ok(frames),
         Answer::Different { index } => Err(HealError::Different { index }),
-        Answer::Converted { .. } => Err(PrepareError::Lost.into()),
+        Answer::Converted { .. } | Answer::Examined { .. } => Err(PrepareError::Lost.into()),
     }
 }
 

@@ -15,6 +15,8 @@ pub(crate) struct Usage {
     pub(crate) idle: Duration,
     pub(crate) stored_bytes: u64,
     pub(crate) pinned: bool,
+    /// Whether a node runs it. Its source may be gone when that node is rebuilt.
+    pub(crate) is_deployed: bool,
     /// The project to which it counts, if no other caller has asked for it.
     pub(crate) project: Option<String>,
     /// Whether a response is being sent from it.
@@ -117,13 +119,13 @@ impl Retention {
     }
 
     /// The expired images, plus enough others for the rest to fit in `room_bytes`, least recently
-    /// used first.
+    /// used first. Deployed images do not expire, and go last.
     fn surplus(&self, images: &[Usage], room_bytes: u64) -> Vec<Usage> {
         let mut left_bytes: u64 = images.iter().map(|image| image.stored_bytes).sum();
         let mut idle: Vec<_> = images.iter().filter(|image| !self.is_kept(image)).collect();
-        idle.sort_by_key(|image| std::cmp::Reverse(image.idle));
+        idle.sort_by_key(|image| (image.is_deployed, std::cmp::Reverse(image.idle)));
         let goes = |image: &&Usage| {
-            let goes = image.idle >= self.ttl || left_bytes > room_bytes;
+            let goes = (image.idle >= self.ttl && !image.is_deployed) || left_bytes > room_bytes;
             left_bytes -= image.stored_bytes;
             goes
         };
@@ -148,7 +150,7 @@ fn above_share(
         images.iter().enumerate().filter(|it| may_go(it.1)).filter_map(|(index, image)| {
             let used_bytes =
                 used.get(&image.project.as_deref()).filter(|bytes| **bytes > share_bytes)?;
-            Some((used_bytes, !image.is_verbatim, image.idle, index))
+            Some((used_bytes, !image.is_verbatim, !image.is_deployed, image.idle, index))
         });
     ranked.max().map(|(.., index)| index)
 }
@@ -164,6 +166,7 @@ mod tests {
             idle: Duration::from_secs((*seconds).into()),
             stored_bytes: 10,
             pinned: pinned_ones.contains(seconds),
+            is_deployed: false,
             project: None,
             is_read: false,
             is_verbatim: false,
@@ -178,6 +181,14 @@ mod tests {
 
     fn idle_seconds(images: &[Usage]) -> Vec<u64> {
         images.iter().map(|image| image.idle.as_secs()).collect()
+    }
+
+    #[test]
+    fn deployed_image_does_not_expire_and_is_evicted_last() {
+        let mut images = images(&[90, 20, 30], &[]);
+        images[0].is_deployed = true;
+        assert_eq!(idle_seconds(&retention(30, 25).beyond_limits(&images)), [30]);
+        assert_eq!(idle_seconds(&retention(0, 0).beyond_limits(&images)), [30, 20, 90]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use bessemer_proto::v1::image_relay_service_server::ImageRelayServiceServer;
 use bessemer_proto::v1::image_replica_service_server::ImageReplicaServiceServer;
 use bessemer_proto::v1::image_service_server::ImageServiceServer;
 use bessemer_proto::v1::image_source_service_server::ImageSourceServiceServer;
+use bessemer_runtime::config::Reloaded;
 use bessemer_runtime::monitor;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{InvalidTls, Listener, Transport};
@@ -48,6 +49,11 @@ pub enum StartError {
     Metrics(#[from] monitor::ListenError),
     #[error(transparent)]
     File(#[from] bessemer_runtime::config::ConfigError),
+    #[error(
+        "url_key_files is required with TLS, or anyone could read the images; write 32 or more random bytes to a file, \
+         and name it here and as signed_urls.key_file of each conductor"
+    )]
+    NoUrlKey,
     #[error("url_key_files entry `{}` cannot be used", path.display())]
     WeakSecret { path: PathBuf, source: WeakSecret },
     #[error("cannot listen on {address}")]
@@ -102,7 +108,7 @@ struct Parts {
     transport: Transport,
     origins: Origins,
     replicas: Replicas,
-    permit_keys: Vec<PermitKey>,
+    permit_keys: Vec<Reloaded<PermitKey>>,
 }
 
 impl Parts {
@@ -116,6 +122,9 @@ impl Parts {
             ("http_listen", Some(config.http_listen)),
             ("metrics_listen", config.metrics_listen),
         ])?;
+        if transport.is_secure() && config.url_key_files.is_empty() {
+            return Err(StartError::NoUrlKey);
+        }
         let failed = |source| StartError::Http { source };
         Ok(Self {
             origins: Origins::new(&config.http, config.s3.as_ref(), None)
@@ -192,9 +201,10 @@ pub async fn start(config: Config, stop: CancellationToken) -> Result<Handle, St
     Ok(Handle { grpc_address, http_address, metrics_address, base_url, servers })
 }
 
-fn permit_key(path: &Path) -> Result<PermitKey, StartError> {
+fn permit_key(path: &Path) -> Result<Reloaded<PermitKey>, StartError> {
     let secret = bessemer_runtime::config::signing_key(path)?;
     PermitKey::derive(&secret)
+        .map(|key| Reloaded::new(path.to_owned(), key, |it| PermitKey::derive(it).ok()))
         .map_err(|source| StartError::WeakSecret { path: path.to_owned(), source })
 }
 

@@ -39,6 +39,7 @@ fn search_fails_without_any_one_rule() {
         (Rule::Rebuild, Kind::System, Law::HidesForeign(Kind::System)),
         (Rule::Sweep, Kind::Request, Law::LeavesNothing),
         (Rule::HandOver, Kind::System, Law::Undoes),
+        (Rule::Erasure, Kind::System, Law::ErasesBetweenTenants),
     ] {
         let rules = Rules::Without(rule);
         assert_breaks(small(world, rules, 1), law);

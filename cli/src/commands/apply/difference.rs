@@ -205,7 +205,8 @@ fn way(
         });
     }
     let status = node.status.clone().unwrap_or_default();
-    let deploy = || machine.deployment.as_ref().map(|spec| Step::Deploy(what(spec)));
+    let image = machine.deployment.as_ref().filter(|_| !is_offline(machine));
+    let deploy = || image.map(|spec| Step::Deploy(what(spec)));
     if has_unadopted_system(node, state) {
         let manage = (state != "manageable").then_some(Step::Manage);
         match verdict {
@@ -245,7 +246,7 @@ fn way(
             if may_be_intact && machine.deployment.is_some() && !machine.reinstalls {
                 return Err(Conflict::MissingSystemDisk);
             }
-            let rebuild = machine.deployment.as_ref().filter(|_| state != "active" || !is_kept);
+            let rebuild = image.filter(|_| state != "active" || !is_kept);
             let mut steps: Vec<_> =
                 rebuild.map(|spec| Step::Rebuild(what(spec))).into_iter().collect();
             let is_rebuilt = !steps.is_empty();
@@ -257,7 +258,8 @@ fn way(
             let is_claimed = machine.namespace.is_some()
                 && machine.deployment.is_none()
                 && !status.allocation_id.is_empty();
-            if (is_rebuilt || state == "active") && !(is_claimed && machine.is_on == Some(false)) {
+            let stays_on = (is_claimed || is_spared(machine, node)) && machine.is_on == Some(false);
+            if (is_rebuilt || state == "active") && !stays_on {
                 let is_on = is_rebuilt || status.power_state == i32::from(PowerState::On);
                 steps.extend(machine.is_on.filter(|wanted| *wanted != is_on).map(power));
             }
@@ -275,8 +277,19 @@ fn way(
     };
     steps.extend(deploy());
     // A deployment leaves the machine powered on.
-    steps.extend(machine.is_on.filter(|on| !on && machine.deployment.is_some()).map(power));
+    steps.extend(machine.is_on.filter(|on| !on && image.is_some()).map(power));
     Ok(steps)
+}
+
+/// Metal3 provisions no host that has `online: false`.
+pub(super) fn is_offline(machine: &Machine) -> bool {
+    machine.namespace.is_some() && machine.is_on == Some(false)
+}
+
+/// Whether the node is protected, and its manifest does not say whether it should be.
+pub(super) fn is_spared(machine: &Machine, node: &Node) -> bool {
+    node.spec.as_ref().is_some_and(|it| it.protected)
+        && !machine.named.iter().any(|it| it.ends_with("protected"))
 }
 
 /// Whether the machine is known to run a system, although the node is not `active` with it.

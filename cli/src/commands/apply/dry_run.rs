@@ -20,6 +20,7 @@ use super::work;
 use crate::failure::Failure;
 use crate::files::manifests::{Claim, Machine, Wanted};
 use crate::output::escaped;
+use bessemer_proto::v1::OrderPreview;
 
 /// The most changes that one request takes.
 const CHANGES_MAX: usize = 1000;
@@ -43,15 +44,25 @@ struct Trial {
 }
 
 impl Reconciler<'_> {
-    /// Fails with every refusal that a run would meet. Scripts rely on exit code 0 for a refused
-    /// order on an enrolled node, so that case fails only if `is_strict`.
-    pub(super) async fn check_plan(&self, wanted: &Wanted, is_strict: bool) -> Result<(), Failure> {
+    /// Fails with every refusal that a run would meet, as far as the caller's role can check that.
+    /// `strict` is the value of `--strict`, and `previews` are those of the first steps.
+    pub(super) async fn check_plan(
+        &self,
+        wanted: &Wanted,
+        previews: &[Result<OrderPreview, Error>],
+        strict: Option<bool>,
+    ) -> Result<(), Failure> {
+        let is_strict = strict != Some(false);
         match self.try_all(Vec::new()).await {
             Err(Error::Refused(it)) if it.code == Code::PermissionDenied => {
-                if is_strict {
+                if strict == Some(true) {
                     return Err(Failure::refused(format!("--strict {FULL_CHECK_NEEDS}")));
                 }
-                return self.check_partly(wanted).await;
+                self.check_partly(wanted).await?;
+                let mut errors = previews.iter().filter_map(|it| it.as_ref().err());
+                let refusal =
+                    errors.find(|it| is_strict && it.reason() != Some("PERMISSION_DENIED"));
+                return refusal.map_or(Ok(()), |it| Err(it.clone().into()));
             }
             result => drop(result?),
         }
@@ -77,7 +88,7 @@ impl Reconciler<'_> {
             }
             if (is_enrolled || lacks_ramdisk(&outcome)) && !is_strict {
                 let warning = format!("{name} cannot be deployed: {}", outcome.refusal);
-                eprintln!("warning: {} (--strict makes this an error)", escaped(&warning));
+                eprintln!("warning: {}", escaped(&warning));
             } else {
                 refusals.insert(name, outcome.refusal);
             }
@@ -91,14 +102,18 @@ impl Reconciler<'_> {
         }
     }
 
-    /// Prints the warnings of these machines' edits, before a run destroys any data. The run itself
-    /// reports refusals, and does not need the right to try changes.
+    /// Prints the warnings and refusals of these machines' edits, before a run asks to destroy data.
+    /// The run skips a refused machine by itself, and does not need the right to try changes.
     pub(super) async fn warn_of_edits(&self, machines: Vec<&Machine>) {
         let mut trials = Vec::new();
         for machine in machines {
             trials.extend(self.trial(machine).await);
         }
-        let _ = self.try_edits(&trials, &mut BTreeMap::new()).await;
+        let mut refusals = BTreeMap::new();
+        let _ = self.try_edits(&trials, &mut refusals).await;
+        for (name, refusal) in refusals {
+            eprintln!("note: {}", escaped(&format!("{name} will be refused: {refusal}")));
+        }
     }
 
     /// Together, the edits also reveal conflicts between the manifests.

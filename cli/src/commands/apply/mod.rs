@@ -26,7 +26,7 @@ use self::plan::Reconciler;
 use crate::arguments::{DigestWait, duration};
 use crate::commands::node::fan_out::report;
 use crate::commands::node::preview;
-use crate::confirm;
+use crate::confirm::{self, Confirm};
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage, Wanted, manifest};
 use crate::output::{Format, Table, escaped, print};
@@ -42,13 +42,20 @@ pub(crate) struct Apply {
     /// Show the plan, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// With --dry-run, also exit with code 2 if the cleaning or deployment of an enrolled node
-    /// would be refused, or if the plan exceeds --max-nodes.
-    #[arg(long, requires = "dry_run")]
-    strict: bool,
-    /// Do not prompt before disks are erased or overwritten. Without a terminal there is no prompt.
-    #[arg(short, long)]
-    yes: bool,
+    /// With --dry-run, exit with code 2 if the run would be refused (the default). With `false`, a
+    /// refused cleaning or deployment of an enrolled node, and --max-nodes, only give a warning.
+    #[arg(
+        long,
+        requires = "dry_run",
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true
+    )]
+    strict: Option<bool>,
+    #[command(flatten)]
+    yes: confirm::Yes,
     /// Overwrite a running system that has pending changes or cannot be compared: a Metal3 host
     /// whose image URL has not changed, or an adopted system.
     #[arg(long)]
@@ -147,11 +154,14 @@ impl Apply {
         show(session.format, &plan, self.dry_run)?;
         if self.dry_run {
             let previews = orders.iter().map(|it| session.client.preview_order(it.1.clone()));
-            preview::append(session, previews).await?;
-            Box::pin(applied.check_plan(&wanted, self.strict)).await?;
+            let previews = preview::fetch(previews).await;
+            if session.format.is_prose() {
+                preview::print_all(&previews)?;
+            }
+            Box::pin(applied.check_plan(&wanted, &previews, self.strict)).await?;
             if count > self.max_nodes {
                 let message = format!("a run needs --max-nodes {count}");
-                if self.strict {
+                if self.strict != Some(false) {
                     return Err(Failure::refused(message));
                 }
                 eprintln!("warning: {message}");
@@ -172,7 +182,7 @@ impl Apply {
         let erased = wanted.machines.iter().zip(&plan).filter(|it| it.1.destroys_data);
         Box::pin(applied.warn_of_edits(erased.map(|it| it.0).collect())).await;
         let is_stdin_used = self.files.iter().any(|file| file.as_os_str() == "-");
-        if !self.yes
+        if self.yes.apply_to(session.confirm) != Confirm::Never
             && plan.iter().any(|it| it.destroys_data)
             && let Some(terminal) = confirm::terminal(is_stdin_used)
         {

@@ -4,6 +4,7 @@ use std::sync::Once;
 use std::time::Duration;
 
 use bessemer_client::Error;
+use bessemer_proto::v1::PowerState;
 use bessemer_proto::v1::{
     CompareSecretsRequest, GetNodeRequest, ListPortsRequest, Node, ValidateNodeRequest,
 };
@@ -66,6 +67,24 @@ impl Reconciler<'_> {
         if raid::pending(machine, &node).is_some() && !planned.builds_raid {
             let note = format!("note: {name} gets its spec.raid only once it has no system");
             eprintln!("{}", escaped(&note));
+        }
+        let is_on = node.status.as_ref().is_some_and(|it| it.power_state() == PowerState::On);
+        if machine.usage == Usage::Free {
+            let lacks_image = state != "active" || verdict == Verdict::Replaced;
+            if is_on && machine.is_on == Some(false) && difference::is_spared(machine, &node) {
+                planned.left_alone = steps.is_empty().then_some("protected");
+                eprintln!(
+                    "{}",
+                    escaped(&format!("note: {name} is protected, and is not powered off"))
+                );
+            } else if difference::is_offline(machine) && machine.deployment.is_some() && lacks_image
+            {
+                planned.left_alone = steps.is_empty().then_some("offline");
+                eprintln!(
+                    "{}",
+                    escaped(&format!("note: {name} gets its image only with `online: true`"))
+                );
+            }
         }
         let host = node.metadata.unwrap_or_default().name;
         let running =

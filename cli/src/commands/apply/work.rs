@@ -373,7 +373,7 @@ fn destructive_order(
     request: DeployNodeRequest,
 ) -> Option<NodeOrder> {
     let action = match step {
-        Step::Provide if request.deployment.is_none() => {
+        Step::Provide if request.deployment.is_none() || difference::is_offline(machine) => {
             let DeployNodeRequest { command_id, node, version, .. } = request;
             Action::Provide(NodeVerbRequest { command_id, node, version })
         }

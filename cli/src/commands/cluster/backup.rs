@@ -27,7 +27,16 @@ pub(crate) struct Backup {
     /// Output file; an existing backup is replaced atomically. With --keep, a directory
     file: PathBuf,
     /// Compress the backup
-    #[arg(long)]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        action = clap::ArgAction::Set,
+        num_args = 0..=1,
+        require_equals = true,
+        default_value = "true",
+        default_missing_value = "true",
+        hide_possible_values = true
+    )]
     compress: bool,
     /// Write scheduled-TIME.backup into the directory, and keep the newest N such files. On a full
     /// disk, older ones make room; the newest never does

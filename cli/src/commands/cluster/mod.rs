@@ -62,6 +62,8 @@ pub(crate) enum ClusterCommand {
         /// return.
         #[arg(long, help_heading = "Safety")]
         force: bool,
+        #[command(flatten)]
+        yes: crate::confirm::Yes,
     },
     /// Transfer leadership to another voter.
     TransferLeader {
@@ -106,7 +108,11 @@ impl ClusterCommand {
                 let answer = members::promote(&session.client, id, wait, timeout).await?;
                 members::show(session, &answer, || format!("member {id} is a voter"))
             }
-            Self::Remove { id, force } => {
+            Self::Remove { id, force, yes } => {
+                yes.ask(
+                    session,
+                    &format!("Remove member {id}? It can never return with its data."),
+                )?;
                 let request = RemoveMemberRequest { id, force };
                 let answer = session.client.remove_member(request).await?;
                 members::show(session, &answer, || {

@@ -17,7 +17,7 @@ use crate::session::Session;
 /// `event export`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Export {
-    /// Output file; an existing export is replaced atomically.
+    /// Output file; an existing export is replaced atomically, unless that would lose events.
     file: PathBuf,
 }
 
@@ -32,11 +32,28 @@ struct Exported {
 }
 
 impl Export {
+    /// Refuses to replace an export that has events which the site has since deleted.
+    fn check_replaces(&self, chain: &Chain) -> Result<(), Failure> {
+        let old = self.file.is_file().then(|| archive::Archive::open(&self.file)?.next());
+        let Some(Ok(Some(first))) = old else { return Ok(()) };
+        if first.revision >= chain.first() {
+            return Ok(());
+        }
+        let message = format!(
+            "{} has events from revision {}, and the site keeps them only from {}; it is unchanged",
+            self.file.display(),
+            first.revision,
+            chain.first()
+        );
+        Err(Failure::refused(message).hint("export to a new file, or move that one away"))
+    }
+
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let unfinished = AtomicFile::beside(&self.file)?;
         let mut out = unfinished.create()?;
         let chain = export_history(&session.client, &mut out).await?;
         out.sync_all().map_err(|error| unfinished.broken(&error))?;
+        self.check_replaces(&chain)?;
         unfinished.finish()?;
         if session.format.is_data() {
             return session.format.data(&Exported {

@@ -137,6 +137,8 @@ impl Set {
 pub(crate) struct Delete {
     #[command(flatten)]
     change: Change,
+    #[command(flatten)]
+    yes: confirm::Yes,
 }
 
 impl Delete {
@@ -146,7 +148,8 @@ impl Delete {
         if self.change.selection.is_dry_run() {
             return preview_deletion(session, &meant).await;
         }
-        let shown = if session.asks { confirm_deletion(session, &meant).await? } else { [].into() };
+        let asks = self.yes.at_terminal(session) == confirm::Confirm::Always;
+        let shown = if asks { confirm_deletion(session, &meant).await? } else { [].into() };
         let delete = async |NodeRequest { node, command_id, version }| {
             let mut request = DeleteNodeRequest { command_id, node, version };
             if let Some(shown) = shown.get(&request.node) {

@@ -265,7 +265,7 @@ pub(crate) fn report(
     session.format.list(&nodes, &NODES)?;
     let (done, failed) = (nodes.len(), failures.len());
     if skipped > 0 {
-        eprintln!("{count} nodes: {done} done, {failed} failed, {skipped} skipped (allocated)");
+        eprintln!("{count} nodes: {done} done, {failed} failed, {skipped} skipped");
     }
     let worst = [Exit::Unreachable, Exit::Failed, Exit::TimedOut, Exit::Refused];
     let Some(exit) = worst.into_iter().find(|exit| failures.contains(exit)) else {

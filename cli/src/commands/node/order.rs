@@ -11,7 +11,7 @@ use super::refusal::with_options;
 use super::selection::SelectedNodes;
 use super::{label, preview};
 use crate::commands::upload;
-use crate::confirm;
+use crate::confirm::{self, Confirm};
 use crate::failure::Failure;
 use crate::output::escaped;
 use crate::session::Session;
@@ -48,6 +48,8 @@ pub(crate) struct Order {
     /// Refuse the operation unless the node has this allocation
     #[arg(long, value_name = "NAME|ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     allocation: Option<String>,
+    #[command(flatten)]
+    yes: confirm::Yes,
     #[arg(skip)]
     pub(super) reset: Vec<String>,
     #[arg(skip)]
@@ -97,9 +99,10 @@ impl Order {
         }
         let example = action(change.asked(String::new()));
         let mut confirmed = BTreeMap::new();
-        if let Some(verb) = question_for(&example).filter(|_| self.asks(session)) {
+        let asks = self.asks(session);
+        if let Some(verb) = question_for(&example, asks) {
             let order = |node| order(action(change.asked(node)));
-            confirmed = Box::pin(confirm(session, &meant, verb, order)).await?;
+            confirmed = Box::pin(confirm(session, &meant, (verb, asks), order)).await?;
         }
         let ask = async |asked: NodeRequest| {
             let facts = confirmed.get(&asked.node).cloned().transpose().map_err(with_options)?;
@@ -116,8 +119,8 @@ impl Order {
     }
 
     /// `--expect` is a confirmation already.
-    fn asks(&self, session: &Session) -> bool {
-        session.asks && self.expect.is_empty()
+    fn asks(&self, session: &Session) -> Confirm {
+        if self.expect.is_empty() { self.yes.at_terminal(session) } else { Confirm::Never }
     }
 
     /// Uploads the file that `argument` names, if the caches cannot read it. A preview only hashes
@@ -129,18 +132,19 @@ impl Order {
         image: &mut ImageSpec,
     ) -> Result<(), Failure> {
         let is_dry_run = self.verb.change.selection.is_dry_run();
-        if is_dry_run || session.asks || !self.expect.is_empty() {
+        if is_dry_run || self.asks(session) != Confirm::Never || !self.expect.is_empty() {
             upload::add_digest(argument, image)?;
         }
         if is_dry_run { Ok(()) } else { upload::if_needed(session, argument, image).await }
     }
 }
 
-/// Shows the previews, and asks once. Returns the facts or the refusal for each selected name.
+/// Shows the previews, and asks once. Returns the facts or the refusal for each selected name. If
+/// there is nothing to ask, it returns only the refusals.
 async fn confirm(
     session: &Session,
     meant: &SelectedNodes,
-    verb: &str,
+    (verb, asks): (&str, Confirm),
     order: impl Fn(String) -> NodeOrder,
 ) -> Result<BTreeMap<String, Result<String, Error>>, Failure> {
     let nodes = meant.read(session).await?;
@@ -149,6 +153,10 @@ async fn confirm(
     let previews = preview::fetch(requests).await;
     if let [Err(error)] = &previews[..] {
         return Err(with_options(error.clone()));
+    }
+    if asks == Confirm::OnLoss && !previews.iter().flatten().any(|it| it.loses_data) {
+        let refusals = names.into_iter().zip(previews);
+        return Ok(refusals.filter_map(|(name, it)| Some((name, Err(it.err()?)))).collect());
     }
     let mut labels = Vec::new();
     for (node, preview) in nodes.iter().zip(&previews) {
@@ -169,8 +177,12 @@ async fn confirm(
     Ok(names.into_iter().zip(facts).collect())
 }
 
-/// The verb of the question. `None` if the action can neither destroy data nor stop a system.
-fn question_for(action: &Action) -> Option<&'static str> {
+/// The verb of the question. `None` if the action needs no preview to rule a question out.
+fn question_for(action: &Action, asks: Confirm) -> Option<&'static str> {
+    let only_stops = matches!(action, Action::Power(_) | Action::Rescue(_) | Action::Inspect(_));
+    if asks == Confirm::Never || (asks == Confirm::OnLoss && only_stops) {
+        return None;
+    }
     Some(match action {
         Action::ProvideAndDeploy(_) => "clean and deploy",
         Action::Provide(_) => "clean and provide",

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use bessemer_domain::Cause;
 use bessemer_domain::model::selector::{NodeKey, Selector};
+use bessemer_domain::queries::selection::describe_skip;
 use bessemer_proto::message;
 use bessemer_proto::v1::{GetNodeRequest, Node, SelectNodesRequest, SelectNodesResponse};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -18,9 +20,6 @@ pub(super) const REQUESTS_MAX: usize = 64;
 /// The number of skipped nodes that a note names.
 const LISTED_MAX: usize = 10;
 
-pub(crate) const INCLUDE_ALLOCATED: &str =
-    "to include allocated nodes, name them, or add `allocated=any` to --select";
-
 /// The nodes that a command applies to.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Selection {
@@ -29,7 +28,8 @@ pub(crate) struct Selection {
     nodes: Vec<NodeRange>,
     /// Select nodes instead, as in `state=available,trait!=CUSTOM_GPU,extra.rack in (r1,r2)`. A
     /// deployment, or an operation that selects by `state`, skips allocated nodes unless
-    /// `allocated=true` or `allocated=any`.
+    /// `allocated=true` or `allocated=any`. One that stops or erases machines skips protected nodes
+    /// unless `protected=true` or `protected=any`, and systems whose adoption has failed.
     #[arg(long, value_name = "SELECTOR", conflicts_with = "nodes")]
     select: Option<Selector>,
     /// Preview a destructive operation, or else list the nodes, and change nothing.
@@ -141,36 +141,53 @@ pub(super) async fn warn_of(session: &Session, selector: &Selector) {
     if selector.requirements.iter().any(|it| matches!(it.key, NodeKey::Extra(_))) {
         let request = message!(SelectNodesRequest {
             selector: selector.to_string(),
-            action: "update".to_owned()
+            action: "read".to_owned()
         });
         session.client.select_nodes(request).await.iter().for_each(print_warnings);
     }
 }
 
+/// The skipped nodes of each cause: a phrase that names them, and the way to include them.
+pub(crate) fn skipped(found: &SelectNodesResponse) -> Vec<(String, String)> {
+    let mut by_cause = BTreeMap::<_, Vec<_>>::new();
+    for node in found.nodes.iter().filter(|it| !it.skip_cause.is_empty()) {
+        by_cause.entry(node.skip_cause.as_str()).or_default().push(node.label.as_str());
+    }
+    let describe = |(cause, mut names): (&str, Vec<&str>)| {
+        let (word, count) = (describe_skip(cause), names.len());
+        if count > LISTED_MAX {
+            names.splice(LISTED_MAX.., ["…"]);
+        }
+        let noun = if count == 1 { "node" } else { "nodes" };
+        let names = escaped(&names.join(", ")).to_string();
+        if cause == Cause::SystemNotAdopted.as_str() {
+            let phrase =
+                format!("{count} {noun} with a system whose adoption has failed ({names})");
+            return (phrase, "to include such nodes, name them".to_owned());
+        }
+        let remedy = format!("to include {word} nodes, name them, or add `{word}=any` to --select");
+        (format!("{count} {word} {noun} ({names})"), remedy)
+    };
+    by_cause.into_iter().map(describe).collect()
+}
+
 /// Prints a note that names the skipped nodes.
 fn without_skipped(found: SelectNodesResponse) -> Result<Batch, Failure> {
-    let (free, allocated): (Vec<_>, Vec<_>) =
-        found.nodes.into_iter().partition(|it| it.skip_cause.is_empty());
-    let free = Batch {
-        skipped: allocated.len(),
+    let (notes, count) = (skipped(&found), found.nodes.len());
+    let included: Vec<_> = found.nodes.into_iter().filter(|it| it.skip_cause.is_empty()).collect();
+    if included.is_empty() {
+        let (phrases, remedies): (Vec<_>, Vec<_>) = notes.into_iter().unzip();
+        let message =
+            format!("every node that matches --select is skipped: {}", phrases.join("; "));
+        return Err(remedies.into_iter().fold(Failure::refused(message), Failure::hint));
+    }
+    notes.iter().for_each(|(phrase, remedy)| eprintln!("note: skipping {phrase}; {remedy}"));
+    Ok(Batch {
+        skipped: count - included.len(),
         unallocated: found.unallocated,
-        labels: free.iter().map(|it| (it.id.clone(), it.label.clone())).collect(),
-        names: free.into_iter().map(|it| it.id).collect(),
-    };
-    if allocated.is_empty() {
-        return Ok(free);
-    }
-    let mut names: Vec<_> = allocated.iter().take(LISTED_MAX).map(|it| it.label.as_str()).collect();
-    names.extend((allocated.len() > LISTED_MAX).then_some("…"));
-    let names = escaped(&names.join(", ")).to_string();
-    if free.names.is_empty() {
-        let message = format!("every node that matches --select is allocated: {names}");
-        return Err(Failure::refused(message).hint(INCLUDE_ALLOCATED));
-    }
-    let count = allocated.len();
-    let noun = if count == 1 { "node" } else { "nodes" };
-    eprintln!("note: skipping {count} allocated {noun} ({names}); {INCLUDE_ALLOCATED}");
-    Ok(free)
+        labels: included.iter().map(|it| (it.id.clone(), it.label.clone())).collect(),
+        names: included.into_iter().map(|it| it.id).collect(),
+    })
 }
 
 impl SelectedNodes {

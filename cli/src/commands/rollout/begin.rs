@@ -19,8 +19,8 @@ use crate::arguments::{Mutation, Wait, duration};
 use crate::commands::node::deploy::{DeploymentArguments, Kexec, NodeNetworkData, Reset};
 use crate::commands::node::preview;
 use crate::commands::node::refusal::with_options;
-use crate::commands::node::selection::{INCLUDE_ALLOCATED, Selection};
-use crate::confirm;
+use crate::commands::node::selection::{Selection, skipped};
+use crate::confirm::{self, Confirm};
 use crate::failure::Failure;
 use crate::output::{escaped, print};
 use crate::session::Session;
@@ -61,7 +61,7 @@ pub(crate) struct RolloutArguments {
 #[command(next_help_heading = "Limits")]
 struct Limits {
     /// Number of nodes that must succeed before others start; one failure among them stops the
-    /// rollout.
+    /// rollout. In a rebuild without a health check, they must report their boot. 0 means none.
     #[arg(long, value_name = "N", default_value_t = 1)]
     canary: u32,
     /// Maximum concurrent nodes. After the canary, concurrency grows as nodes succeed.
@@ -129,6 +129,8 @@ pub(crate) struct Apply {
     #[arg(long, value_name = "N", default_value_t = 100, help_heading = "Limits")]
     max_nodes: usize,
     #[command(flatten)]
+    yes: confirm::Yes,
+    #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
     mutation: Mutation,
@@ -189,8 +191,8 @@ impl RolloutArguments {
         let (nodes, skip_allocated) = match self.selection.matches(session, verb).await? {
             // The rollout gets all nodes, so that it records those that it skips.
             Some(found) => {
-                if found.nodes.iter().any(|it| !it.skip_cause.is_empty()) {
-                    eprintln!("note: allocated nodes are skipped; {INCLUDE_ALLOCATED}");
+                for (phrase, remedy) in skipped(&found) {
+                    eprintln!("note: skipping {phrase}; {remedy}");
                 }
                 (found.nodes.into_iter().map(|it| it.id).collect(), found.unallocated)
             }
@@ -205,6 +207,7 @@ impl RolloutArguments {
             name: self.name.clone(),
             reset: self.reset.reset.clone(),
             skip_allocated,
+            selector: self.selection.selector().map(ToString::to_string).unwrap_or_default(),
             node_network_data: self.network.node_network_data,
             kexec: self.kexec.kexec,
             nodes,
@@ -212,6 +215,7 @@ impl RolloutArguments {
                 verb: verb.to_owned(),
                 deployment,
                 canary: limits.canary,
+                no_canary: limits.canary == 0,
                 max_in_flight: limits.max_in_flight,
                 max_failed_percent: Some(limits.max_failed),
                 health_check: limits.health_check(),
@@ -246,24 +250,30 @@ impl RolloutArguments {
         session: &Session,
         request: &CreateRolloutRequest,
         plan: &Rollout,
+        asks: Confirm,
     ) -> Result<(), Failure> {
         let turns = self.turns(request.clone(), plan)?;
         let read = async || {
             let requests = turns.iter().map(|it| session.client.preview_rollout_turn(it.clone()));
-            let previews = preview::fetch(requests).await.into_iter();
+            let previews = preview::fetch(requests).await;
+            let loses_data = previews.iter().flatten().any(|it| it.loses_data);
             let text = |it: Result<_, Error>| match it {
                 Ok(preview) => preview::text(&preview, false),
                 Err(error) => format!("warning: {error}\n\n"),
             };
-            previews.map(text).collect::<String>()
+            (previews.into_iter().map(text).collect::<String>(), loses_data)
         };
-        let shown = read().await;
+        let (shown, loses_data) = read().await;
+        // A turn that cannot be previewed now may still replace a system.
+        if asks == Confirm::OnLoss && !loses_data && !self.rebuild {
+            return Ok(());
+        }
         eprint!("\n{}", escaped(&shown));
         let names: Vec<_> = pending(plan)
             .map(|it| if it.name.is_empty() { &*it.node_id } else { &it.name })
             .collect();
         confirm::action(self.verb(), &names)?;
-        if read().await != shown {
+        if read().await.0 != shown {
             let message = "a node or the image has changed since the preview; nothing was done";
             return Err(confirm::outdated(message));
         }
@@ -277,22 +287,23 @@ fn pending(plan: &Rollout) -> impl Iterator<Item = &RolloutNode> {
 
 impl Apply {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let begun = match self.start(session).await {
+        let (begun, missed) = match self.start(session).await {
             Ok(Some(begun)) => begun,
             Ok(None) => return Ok(()),
             Err(failure) => return Err(self.as_repeat(session, failure).await),
         };
         let id = begun.metadata.clone().unwrap_or_default().id;
         if self.wait.wait || self.asked.details.wait_for_boot {
-            return follow::until_ended(session, &id, &self.wait).await;
+            follow::until_ended(session, &id, &self.wait).await?;
+        } else if session.format.is_prose() {
+            let name = label(&begun);
+            print(&format!(
+                "\nrollout {name} has begun; `bessemer rollout status {name} --wait` follows it\n"
+            ))?;
+        } else {
+            session.format.show(&begun, &view::ROLLOUTS)?;
         }
-        if !session.format.is_prose() {
-            return session.format.show(&begun, &view::ROLLOUTS);
-        }
-        let name = label(&begun);
-        print(&format!(
-            "\nrollout {name} has begun; `bessemer rollout status {name} --wait` follows it\n"
-        ))
+        follow::check_missed(&begun, missed)
     }
 
     /// A rollout takes its nodes out of the state that selected them, so its repeat can fail before
@@ -309,7 +320,8 @@ impl Apply {
     }
 
     /// Shows the plan, and starts the rollout unless this is a dry run.
-    async fn start(&self, session: &Session) -> Result<Option<Rollout>, Failure> {
+    /// Also returns the plan's `missed_count`, because a confirmed request leaves those nodes out.
+    async fn start(&self, session: &Session) -> Result<Option<(Rollout, u32)>, Failure> {
         if self.asked.has_nothing_to_do(session).await? {
             return Ok(None);
         }
@@ -324,9 +336,9 @@ impl Apply {
         }
 
         if is_dry_run {
-            let turns = self.asked.turns(request, &plan)?.into_iter();
+            let turns = self.asked.turns(request.clone(), &plan)?.into_iter();
             let previews = turns.map(|it| session.client.preview_rollout_turn(it));
-            return preview::append(session, previews).await.map(|()| None);
+            preview::append(session, previews).await?;
         }
         let count = status(&plan).pending_count as usize;
         if count > self.max_nodes {
@@ -338,8 +350,15 @@ impl Apply {
                 Failure::refused(message).hint("nothing was done; raise --max-nodes to allow this")
             );
         }
-        if session.asks && count > 0 {
-            Box::pin(self.asked.confirm(session, &request, &plan)).await?;
+        let missed = status(&plan).missed_count;
+        if is_dry_run {
+            return follow::check_missed(&plan, missed).map(|()| None);
+        }
+        let asks = self.yes.at_terminal(session);
+        // A rollout of runbooks erases nothing.
+        let may_lose = asks == Confirm::OnLoss && self.asked.runbooks.is_empty();
+        if (asks == Confirm::Always || may_lose) && count > 0 {
+            Box::pin(self.asked.confirm(session, &request, &plan, asks)).await?;
             // A node that the plan skips must not join after the question.
             request.nodes = pending(&plan).map(|it| it.node_id.clone()).collect();
         }
@@ -347,6 +366,6 @@ impl Apply {
         if let Some((argument, image)) = self.asked.image.as_deref().zip(image) {
             crate::commands::upload::if_needed(session, argument, image).await?;
         }
-        Ok(Some(session.client.create_rollout(request).await?))
+        Ok(Some((session.client.create_rollout(request).await?, missed)))
     }
 }

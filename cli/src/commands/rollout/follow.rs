@@ -51,7 +51,7 @@ fn verdict(rollout: &Rollout, status: &RolloutStatus) -> Option<Result<(), Failu
     let look = format!("`bessemer rollout status {name}` names the machines");
     match status.state.as_str() {
         _ if status.in_flight_count > 0 => None,
-        "completed" if status.failed_count == 0 => Some(Ok(())),
+        "completed" if status.failed_count == 0 => Some(check_missed(rollout, status.missed_count)),
         "completed" => {
             let what = format!("has ended, and {} machines failed", status.failed_count);
             Some(Err(failed(what).hint(look)))
@@ -66,6 +66,18 @@ fn verdict(rollout: &Rollout, status: &RolloutStatus) -> Option<Result<(), Failu
         }
         _ => None,
     }
+}
+
+/// Fails if the rollout skips `count` nodes that were named, and that need its work.
+pub(super) fn check_missed(rollout: &Rollout, count: u32) -> Result<(), Failure> {
+    if count == 0 {
+        return Ok(());
+    }
+    let status = status(rollout);
+    let first = status.nodes.iter().find(|it| it.state == "skipped" && !it.name.is_empty());
+    let example =
+        first.map(|it| format!(", such as {}: {}", it.name, it.reason)).unwrap_or_default();
+    Err(Failure::failed(format!("the rollout skips {count} of the nodes that were named{example}")))
 }
 
 fn timed_out(rollout: &Rollout, status: &RolloutStatus, timeout: Duration) -> Failure {

@@ -146,8 +146,14 @@ fn plan_fields(plan: &Rollout) -> Vec<(&'static str, String)> {
     let total = status.pending_count;
     let health = health_check.as_ref().map(health_check_in_words);
     let each = if runbooks.is_empty() { "" } else { " of each model" };
-    let pace =
-        format!("{canary}{each} first; then one more than have succeeded, up to {max_in_flight}");
+    let (first, fatal) = match canary {
+        0 => (String::new(), String::new()),
+        _ => (
+            format!("{canary}{each} first; then "),
+            format!("one of the first {canary}{each} fails, or "),
+        ),
+    };
+    let pace = format!("{first}one more than have succeeded, up to {max_in_flight}");
     let fail = if status.failed_max == 1 { "machine fails" } else { "machines fail" };
     let done = match (health, runbooks.is_empty()) {
         (health, true) => health.unwrap_or_else(|| "`active`".to_owned()),
@@ -161,7 +167,10 @@ fn plan_fields(plan: &Rollout) -> Vec<(&'static str, String)> {
         ("Done when", done),
         (
             "Stops when",
-            format!("one of the first {canary}{each} fails, or more than {percent} % of all"),
+            format!(
+                "{fatal}more than {percent} % of all{}",
+                if canary == 0 { " fail" } else { "" }
+            ),
         ),
         ("At worst", format!("{} {fail} before it has stopped", status.failed_max)),
     ]

@@ -205,17 +205,34 @@ fn parsed<T: serde::de::DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T
         .map_err(|reason| Failure::refused(format!("{} is invalid: {reason}", path.display())))
 }
 
-/// Names the files that are not put on the drive.
+/// The files of a directory that are put on the drive.
+const PARTS: [&str; 4] = ["meta_data.json", "network_data.json", "user_data", "vendor_data.json"];
+
+/// Names the files that are not put on the drive. Refuses one that was meant as a missing part,
+/// such as `user-data.yaml`.
 fn warn_of_others(directory: &Path) -> Result<(), Failure> {
     let unreadable =
         |error| Failure::refused(format!("cannot read {}: {error}", directory.display()));
     let mut others = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(unreadable)? {
         let name = entry.map_err(unreadable)?.file_name().to_string_lossy().into_owned();
-        if !name.starts_with('.')
-            && !["meta_data.json", "network_data.json", "user_data", "vendor_data.json"]
-                .contains(&name.as_str())
-        {
+        if !name.starts_with('.') && !PARTS.contains(&name.as_str()) {
+            let stem = |name: &str| {
+                name.split('.')
+                    .next()
+                    .unwrap_or_default()
+                    .to_lowercase()
+                    .replace(['-', '_'], "")
+                    .replace("config", "data")
+            };
+            let meant =
+                PARTS.iter().find(|it| stem(it) == stem(&name) && !directory.join(it).exists());
+            if let Some(part) = meant {
+                let message =
+                    format!("config drive {}: {name} would be left out", directory.display());
+                return Err(Failure::refused(message)
+                    .hint(format!("give it the name and the format of {part}, or remove it")));
+            }
             others.push(name);
         }
     }

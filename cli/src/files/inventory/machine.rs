@@ -71,11 +71,12 @@ pub(crate) fn machine(entry: Value, options: &Options) -> Machine {
             || node::SAME.contains(&key)
             || node::OPTIONAL.contains(&key)
     };
-    lost.extend(
-        node.iter()
-            .filter(|(key, value)| !is_known(key, value) && !is_empty(value))
-            .map(|(key, _)| key.clone()),
-    );
+    for (key, _) in node.iter().filter(|(key, value)| !is_known(key, value) && !is_empty(value)) {
+        match bessemer_domain::model::node::safety_key_like(key) {
+            Some(right) => problems.push(format!("`{key}` has no effect; use {right} instead")),
+            None => lost.push(key.clone()),
+        }
+    }
     request.spec =
         node::spec(&node.into(), lost).map_err(|problem| problems.push(problem.to_string())).ok();
     machine

@@ -67,6 +67,11 @@ pub(crate) enum Unreadable {
     Surplus(String),
     #[error("{0} is a second header; keep one header row for each table")]
     SecondHeader(String),
+    #[error(
+        "has the column `{0}`, which would protect nothing; leave it out with --column ignore={0}, \
+         and set {1} with `node set` before a cleaning"
+    )]
+    Protection(String, &'static str),
     #[error("{0} has an error, or a formula without a saved result, in column `{1}`")]
     NoValue(String, String),
     #[error("{0} has a line break in column `{1}`; check its quotes")]

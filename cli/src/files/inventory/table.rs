@@ -1,5 +1,6 @@
 //! Tables of machines. Each row becomes an entry with the keys of instackenv.json.
 
+use bessemer_domain::model::node::safety_key_like;
 use serde_json::{Value, json};
 
 use super::columns::{self, Field, meaning};
@@ -117,7 +118,10 @@ impl Inventory {
                 None if header.is_empty() => {
                     left_out.push(format!("number {} (no header)", index + 1))
                 }
-                None => left_out.push(format!("`{header}`")),
+                None => match safety_key_like(header) {
+                    Some(right) => return Err(Unreadable::Protection(header.clone(), right)),
+                    None => left_out.push(format!("`{header}`")),
+                },
             }
         }
         if !left_out.is_empty() {

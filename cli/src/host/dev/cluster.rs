@@ -102,6 +102,7 @@ impl Cluster {
 
         let mut cache = image_cache(data_dir);
         cache.tls = tls(Role::ImageCache, "dev")?;
+        cache.url_key_files.extend(pki.iter().map(|pki| pki.url_key_file.clone()));
         let cache = bessemer_image_cache::start(cache, stop.clone())
             .await
             .map_err(|error| not_started("image cache", &error))?;
@@ -131,6 +132,9 @@ impl Cluster {
         let mut conductor = conductor(data_dir, api_urls.clone(), image_caches);
         conductor.nats = config.nats.map(NatsConfig::new);
         conductor.tls = tls(Role::Conductor, "dev")?;
+        conductor.signed_urls = pki
+            .as_ref()
+            .map(|pki| bessemer_conductor::SignedUrlsConfig { key_file: pki.url_key_file.clone() });
         conductor.secret_keys_file = pki.as_ref().map(|pki| pki.secret_keys_file.clone());
         let conductor = bessemer_conductor::start(conductor, config.agents, stop.clone())
             .await

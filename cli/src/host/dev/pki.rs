@@ -28,6 +28,8 @@ pub(crate) struct Pki {
     secret_file: PathBuf,
     /// The keys that seal node secrets.
     pub(crate) secret_keys_file: PathBuf,
+    /// The key that signs the URLs of images.
+    pub(crate) url_key_file: PathBuf,
     /// The members' token file, with the hash of the administrator's token.
     pub(super) token_file: PathBuf,
 }
@@ -57,7 +59,12 @@ impl Pki {
             let key = bessemer_secrets::generate_key();
             write(&secret_keys_file, &(key + "\n"), Access::Secret)?;
         }
+        let url_key_file = directory.join("url-key");
+        if !url_key_file.exists() {
+            write(&url_key_file, &bessemer_random::hex::<32>(), Access::Secret)?;
+        }
         let mut pki = Self {
+            url_key_file,
             directory,
             authority,
             hosts,

@@ -90,6 +90,7 @@ impl Services {
             http_listen: LOOPBACK,
             advertised_url: Some(format!("https://{images}")),
             file_roots: vec![directory.to_owned()],
+            url_key_files: vec![pki.url_key_file.clone()],
             tls: pki.service(Role::ImageCache, NODE)?,
             ..bessemer_image_cache::Config::default()
         };
@@ -117,6 +118,7 @@ impl Services {
             "listen": sessions,
             "tls": pki.service(Role::Conductor, NODE)?,
             "secret_keys_file": pki.secret_keys_file,
+            "signed_urls": {"key_file": pki.url_key_file},
             "http": {"listen": http, "insecure": true, "ramdisk_dir": ramdisk, "https": {"listen": https}},
             "fast_track": {"enabled": true},
             "power_sync": {"interval_seconds": 0},

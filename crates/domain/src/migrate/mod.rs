@@ -7,12 +7,14 @@
 //! |---|---|
 //! | `reader` | decodes a snapshot of any level, folds events, and converts the result |
 //! | `level_7` | the records and folds of levels 0 to 7, and their conversion to level 8 |
+//! | `level_8` | the conversion to level 9 |
 //! | [`log`] | matches a log with its events, and settles the commands whose events were lost |
 //! | [`past`] | a node at an earlier revision |
 //!
-//! Level 8 has the folds and the stored form of today. No other layer imports this one.
+//! No other layer imports this one.
 
 mod level_7;
+mod level_8;
 pub mod log;
 pub mod past;
 mod reader;

@@ -1,6 +1,6 @@
 //! A state that is read from a snapshot and events of any feature level.
 
-use super::level_7;
+use super::{level_7, level_8};
 use crate::machine::{Event, EventRecord, SealedEvent, State, Subject, Tip};
 use crate::model::ids::CommandId;
 use crate::model::{EventHash, FeatureLevel, Timestamp};
@@ -72,6 +72,9 @@ impl Reader {
     fn raise(&mut self, to: FeatureLevel) {
         if self.level <= level_7::LAST {
             self.old.raise(&mut self.state, self.level, to);
+        }
+        if self.level <= level_8::LAST && to > level_8::LAST {
+            level_8::convert(&mut self.state);
         }
         self.level = to;
     }

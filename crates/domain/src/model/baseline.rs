@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::model::firmware_values::{FirmwareItem, FirmwareValues};
 use crate::model::node::{FirmwareExpectation, FirmwareStep, RequestedStep};
+use crate::model::secret::is_bios_password;
 
 /// The result of comparing a machine with a baseline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,6 +26,9 @@ pub enum Drift {
     /// All values are as the baseline names them.
     Equal,
 }
+
+/// Stands for the value of a password, which is never known to be in effect.
+const HIDDEN: &str = "******";
 
 impl Drift {
     /// All results.
@@ -84,6 +88,9 @@ impl Baseline {
             match parsed {
                 FirmwareStep::ApplyBiosConfiguration(settings) => {
                     for (name, value) in settings {
+                        // A password may be sealed, and a BMC does not show it.
+                        let value =
+                            if is_bios_password(&name, &value) { HIDDEN.into() } else { value };
                         baseline.set(FirmwareItem::Setting(name), value);
                     }
                 }
@@ -164,6 +171,7 @@ fn compare<'a>(
 ) -> (Drift, Option<&'a Value>) {
     let found = values.and_then(|it| it.get(item));
     let is_equal = match (item, wanted, found) {
+        _ if wanted == HIDDEN => return (Drift::Unknown, None),
         (_, Value::Null, _) | (_, _, None) => return (Drift::Unknown, found),
         (FirmwareItem::Component(_), Value::String(wanted), Some(Value::String(found))) => {
             FirmwareExpectation::is_same_version(wanted, found)

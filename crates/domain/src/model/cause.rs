@@ -47,6 +47,14 @@ causes! {
     ///
     /// Remedy: choose another node.
     NodeAllocated = "NODE_ALLOCATED", None;
+    /// A selection skips the node, because it is protected.
+    ///
+    /// Remedy: name the node, or add `protected=any` to the selector.
+    NodeProtected = "NODE_PROTECTED", None;
+    /// A selection skips the node, because its machine has a system whose adoption has failed.
+    ///
+    /// Remedy: adopt the system, or name the node.
+    SystemNotAdopted = "SYSTEM_NOT_ADOPTED", None;
     /// The operation needs a node without an allocation, and another has deployed this one.
     ///
     /// Remedy: choose another node.

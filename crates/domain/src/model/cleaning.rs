@@ -13,8 +13,8 @@ pub const CLEAR_TPM: &str = "clear_tpm";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CleaningPolicy {
-    /// Above 0, all disks of all nodes are overwritten. Otherwise only those of nodes with
-    /// `erase_devices` are.
+    /// Above 0, all disks of all nodes are overwritten. With 0, only those of nodes with
+    /// `erase_devices` are. Unset, so are those of a machine that changes its tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erase_devices_priority: Option<u32>,
     /// Unset, the step runs with its default priority.
@@ -25,6 +25,10 @@ pub struct CleaningPolicy {
 impl CleaningPolicy {
     pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
+    }
+
+    pub(crate) fn erases_between_tenants(self) -> bool {
+        self.erase_devices_priority != Some(0)
     }
 
     /// Whether cleaning overwrites the disks of a node with this value of `erase_devices`.

@@ -156,6 +156,15 @@ pub struct Erasure {
     pub media: Vec<Medium>,
 }
 
+impl Erasure {
+    /// Whether it has a result for each disk. ironic-python-agent reports none, and the agents of
+    /// early releases name no tool.
+    #[must_use]
+    pub fn is_detailed(&self) -> bool {
+        self.tool.starts_with("bessemer-agent")
+    }
+}
+
 /// An erasure with its context, so that the event is self-contained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

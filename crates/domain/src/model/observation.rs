@@ -87,6 +87,9 @@ pub enum Observation {
 /// The start of the note of a step that could not read its result back. The text is stored format.
 pub const NOT_VERIFIED: &str = "not verified: ";
 
+/// The start of the note of a canary that has not reported its boot. The text is stored format.
+pub const NO_BOOT_REPORT: &str = "not verified: no boot report: ";
+
 /// The note of a step that has verified an update. The text is stored format.
 #[must_use]
 pub fn updated_note(component: &str, version: &str) -> String {

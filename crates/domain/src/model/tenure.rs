@@ -1,13 +1,14 @@
 //! Tenures: whose data a node holds.
 //!
 //! A [`Tenure`] is a tenant and an owner. Each [`Item`] gets the node's tenure as its [`Label`]
-//! when it is written. Four rules use the labels:
+//! when it is written. Five rules use the labels:
 //!
 //! 1. **Access.** A project reads, inherits or enters an item only if it is the tenant or the owner
 //!    of all of its tenures.
 //! 2. **Rebuild.** A deployment keeps the labels of the private parts that it inherits.
 //! 3. **Sweep.** An item is removed once its tenant has neither the node nor a deployment on it.
 //! 4. **Hand-over.** Only a [`Transfer`] changes a label.
+//! 5. **Erasure.** A machine serves a tenant only once its disks hold no other tenant's data.
 //!
 //! The names of all types here are stored.
 
@@ -72,8 +73,11 @@ pub enum Item {
     Deployment(CommandId),
     /// The system that a deployment installs.
     System(CommandId),
-    /// The data that ended systems and lessees' media have left on the disks.
+    /// The file systems that ended systems and lessees' media have left, until a cleaning.
     Disks,
+    /// The bytes that all systems and media have written to the disks, until a full erasure. A write
+    /// adds to this label.
+    Data,
     /// The staged images and the media with which an owner has prepared the machine.
     Preparation,
     /// The last plan.

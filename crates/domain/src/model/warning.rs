@@ -19,7 +19,7 @@ pub enum Topic {
     SecureBoot,
     /// The deployment's user data or SSH keys will have no effect.
     FirstBoot,
-    /// Another lessee's system was overwritten without a cleaning.
+    /// Only in data up to level 8: another lessee's system was overwritten without a cleaning.
     Handover,
     /// A disk has appeared since the last cleaning.
     UncleanedDisks,

@@ -171,8 +171,8 @@ fn slot_request<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<S
         | Effect::Idle { .. } => return None,
     }
     let (plan, index, planned) = node.current_step()?;
-    // These steps only wait, for a person or for the deployed system.
-    if matches!(planned.step, Step::Hold(_) | Step::WaitForBoot(_))
+    // These steps only wait: for a person, for the deployed system, or for up to a day for the disks.
+    if matches!(planned.step, Step::Hold(_) | Step::WaitForBoot(_) | Step::EraseDevices)
         && planned.status != StepStatus::Pending
     {
         return None;

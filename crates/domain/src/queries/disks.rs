@@ -31,7 +31,7 @@ pub fn last_survey<'a>(state: &'a State, node: &Node) -> Cow<'a, Survey> {
 #[must_use]
 pub fn known(state: &State, node: &Node) -> KnownDisks {
     let disks = &state.storage(node.id).disks;
-    let survey = disks.survey.as_deref().cloned();
+    let survey = disks.surveyed().cloned();
     let survey = survey.unwrap_or_else(|| last_survey(state, node).into_owned());
     let erasure = state.last_erasure(node.id).filter(|_| disks.is_erased);
     KnownDisks {
@@ -56,6 +56,15 @@ pub fn known_after(state: &State, node: &Node, mut survey: Survey) -> KnownDisks
         let drive = |it| ListedMedium::new("", it, MediumKind::Drive);
         known.survey.listed.extend(last.plain_disks().into_iter().map(drive));
     }
+    let at_adoption =
+        state.storage(node.id).disks.survey.as_ref().filter(|it| it.source == Source::Bmc);
+    if let Some(list) = at_adoption.filter(|_| known.survey.listed.is_empty()) {
+        known.survey.listed.clone_from(&list.listed);
+    }
+    let earlier = &known.survey;
+    survey.lacks_history =
+        state.home(node).is_some_and(|it| it.place == Place::Unknown(Writer::Adoption))
+            && (earlier.lacks_history || (earlier.disks.is_empty() && earlier.listed.is_empty()));
     known.after(survey, purpose)
 }
 
@@ -149,7 +158,15 @@ pub fn work(state: &State, node: &Node) -> Work {
     if others == Fate::Erased && !state.replaces_system(node) {
         root.iter_mut().for_each(|it| it.home = None);
     }
-    Work::new(root, others)
+    let starts_with_erasure = plans.first().is_some_and(|it| it.kind == PlanKind::Deploy);
+    let last =
+        state.last_erasure(node.id).filter(|_| starts_with_erasure && others == Fate::Erased);
+    let cleaned = last.map(|it| &it.report.erasure).filter(|it| it.is_detailed());
+    // Other programs write only the disk that they are given.
+    let is_own_write = write.is_some_and(|it| !is_external(&steps[it]))
+        && state.survey(node.id).is_none_or(|it| it.source != Source::PythonAgent);
+    let left = state.left_disk(node).filter(|_| is_own_write);
+    Work { root, others, cleaned: cleaned.map(|it| it.media.clone()), left }
 }
 
 /// Hints for the disks that a RAID step must keep, because the node's system is or may be on them.

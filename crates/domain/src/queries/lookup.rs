@@ -17,6 +17,8 @@ use crate::model::port::{LinkKey, MacAddress, identifies};
 pub struct Evidence {
     /// The node that the token in its virtual media names, and the token's SHA-256 in hexadecimal.
     pub boot_token: Option<(NodeId, String)>,
+    /// The SHA-256 of the agent token that it holds from an earlier lookup.
+    pub held_token: Option<String>,
     /// The identity in its firmware.
     pub identity: SystemIdentity,
     /// The machine's MAC addresses.
@@ -55,6 +57,12 @@ pub fn find<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
             );
             return Lookup::Conflict { nodes: vec![node], message };
         }
+        (None, Lookup::Found(node)) if lacks_boot_token(node, evidence) => {
+            let message = "an agent has a MAC address or the UUID of this node, but not the token in \
+                           its ISO, so it was refused. If the machine boots its agent from elsewhere, \
+                           use the boot interface `ipxe` with driver_info.external_boot_server=true";
+            return Lookup::Conflict { nodes: vec![node], message: message.to_owned() };
+        }
         (Some(node), _) | (None, Lookup::Found(node)) => node,
         (None, other) => return other,
     };
@@ -76,6 +84,16 @@ pub fn find<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
 pub fn by_boot_token<'a>(state: &'a State, evidence: &Evidence) -> Option<&'a Node> {
     let (id, digest) = evidence.boot_token.as_ref()?;
     state.node(*id).filter(|node| node.machine.boot_token_digest.as_ref() == Some(digest))
+}
+
+/// Whether the node waits for the agent of an ISO with a token, and this is not its bound agent.
+fn lacks_boot_token(node: &Node, evidence: &Evidence) -> bool {
+    let bound = node.agent.as_ref().map(|it| &it.token_digest);
+    node.machine.requires_boot_token
+        && node.machine.boot_token_digest.is_some()
+        && node.expects_agent()
+        && node.spec.boot_interface() == BootInterface::RedfishVirtualMedia
+        && bound.is_none_or(|it| Some(it) != evidence.held_token.as_ref())
 }
 
 fn is_confirmed(state: &State, node: &Node, evidence: &Evidence) -> bool {

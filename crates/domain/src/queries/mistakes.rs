@@ -1,20 +1,22 @@
 //! The likely mistakes in what users write: keys, sections and values of a node, and selectors.
 //!
-//! They are warnings. Ironic stores any key and value, and its clients write a node in several
+//! Most are warnings. Ironic stores any key and value, and its clients write a node in several
 //! steps.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use crate::model::Invalid;
 use crate::model::erasure::ErasePolicy;
 use crate::model::node::{
     BootRequest, DiskHints, DiskPolicy, NodeSpec, StaticNetwork, key_findings, misplaced_keys,
 };
+use crate::model::selector::matching::values_of;
 use crate::model::selector::{NodeKey, Requirement, Selector};
 
-/// The most edits by which a key of `extra` is suggested for another.
-const EDITS_MAX: usize = 2;
+/// A key of `extra` resembles another within one edit, and within two from this length on.
+const LONG_KEY: usize = 6;
 
 /// The misspelt keys, the keys in a wrong section, and the values that cannot be used.
 #[must_use]
@@ -37,7 +39,8 @@ pub fn of_spec(spec: &NodeSpec) -> Vec<String> {
         spec.boots_ramdisk_once().err(),
         spec.has_external_boot_server().err(),
     ];
-    let invalid: BTreeSet<_> = invalid.into_iter().flatten().map(|it| it.to_string()).collect();
+    let invalid = invalid.into_iter().flatten().chain(spec.near_misses());
+    let invalid: BTreeSet<_> = invalid.map(|it| it.to_string()).collect();
     misspelt.map(|it| it.problem.message).chain(misplaced_keys(spec)).chain(invalid).collect()
 }
 
@@ -56,27 +59,64 @@ pub fn unsupported_keys(spec: &NodeSpec, paths: &[String]) -> Vec<String> {
 /// The selector's keys of `extra` that none of these nodes has. A negation of one matches them all.
 #[must_use]
 pub fn of_selector(selector: &Selector, specs: &[&NodeSpec]) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for Requirement { key, .. } in &selector.requirements {
-        let NodeKey::Extra(path) = key else { continue };
-        let exists = Requirement::any_of(key.clone(), Vec::new());
-        if specs.iter().any(|spec| exists.holds(&spec.extra, |_| Vec::new())) {
-            continue;
-        }
-        let mut known = BTreeSet::new();
-        for (name, value) in specs.iter().flat_map(|spec| &spec.extra) {
-            known.insert(name.clone());
-            let inner = Value::as_object(value).into_iter().flat_map(|it| it.keys());
-            known.extend(inner.map(|it| format!("{name}.{it}")));
-        }
-        let edits = |it: &str| strsim::osa_distance(&it.to_lowercase(), &path.to_lowercase());
-        let nearest =
-            known.into_iter().filter(|it| edits(it) <= EDITS_MAX).min_by_key(|it| edits(it));
-        let advice = nearest.map(|it| format!("; did you mean extra.{it}?")).unwrap_or_default();
-        warnings.push(format!("no node has the key {key}{advice}"));
-    }
+    let unknown = selector.requirements.iter().filter_map(|it| unknown_key(&it.key, specs));
+    let mut warnings: Vec<_> = unknown.map(|it| it.0).collect();
     warnings.dedup();
     warnings
+}
+
+/// Refuses the selector of an operation if a condition that should spare some nodes spares none,
+/// because it only resembles a key or a value of `extra` that is in use.
+///
+/// # Errors
+/// [`Invalid`] with the key or value that was probably meant.
+pub fn check_selector(selector: &Selector, specs: &[&NodeSpec]) -> Result<(), Invalid> {
+    let mistake = |it: &Requirement| match unknown_key(&it.key, specs) {
+        Some((message, is_near_miss)) => is_near_miss.then_some(message),
+        None => value_in_other_case(it, specs),
+    };
+    let found = selector.requirements.iter().filter(|it| it.is_negated).find_map(mistake);
+    found.map_or(Ok(()), |message| {
+        let reason = format!("would spare no node: {message} Correct that condition, or remove it");
+        Err(Invalid::new("selector", &selector.to_string(), reason))
+    })
+}
+
+/// The message for a key of `extra` that no node has, and whether it resembles one that is in use.
+fn unknown_key(key: &NodeKey, specs: &[&NodeSpec]) -> Option<(String, bool)> {
+    let NodeKey::Extra(path) = key else { return None };
+    let exists = Requirement::any_of(key.clone(), Vec::new());
+    if specs.iter().any(|spec| exists.holds(&spec.extra, |_| Vec::new())) {
+        return None;
+    }
+    let mut known = BTreeSet::new();
+    for (name, value) in specs.iter().flat_map(|spec| &spec.extra) {
+        known.insert(name.clone());
+        let inner = Value::as_object(value).into_iter().flat_map(|it| it.keys());
+        known.extend(inner.map(|it| format!("{name}.{it}")));
+    }
+    // Metal3's labels are one level deeper than users expect.
+    let edits = |it: &str| {
+        let inner = it.split_once('.').map_or(it, |it| it.1);
+        let of = |it: &str| strsim::osa_distance(&it.to_lowercase(), &path.to_lowercase());
+        of(it).min(of(inner))
+    };
+    let edits_max = if path.len() < LONG_KEY { 1 } else { 2 };
+    let similar = known.into_iter().filter(|it| it != path && edits(it) <= edits_max);
+    let advice = similar.min_by_key(|it| edits(it)).map(|it| format!("; did you mean extra.{it}?"));
+    let is_near_miss = advice.is_some();
+    Some((format!("no node has the key {key}{}", advice.unwrap_or_default()), is_near_miss))
+}
+
+/// Values such as `r1` and `r2` resemble each other by design, so only their case counts.
+fn value_in_other_case(requirement: &Requirement, specs: &[&NodeSpec]) -> Option<String> {
+    let key = &requirement.key;
+    let used: BTreeSet<_> =
+        specs.iter().flat_map(|spec| values_of(key, &spec.extra, |_| Vec::new())).collect();
+    requirement.values.iter().filter(|it| !used.contains(it.as_str())).find_map(|value| {
+        let meant = used.iter().find(|it| it.eq_ignore_ascii_case(value))?;
+        Some(format!("no node has {key}={value}; did you mean {meant}?"))
+    })
 }
 
 #[cfg(test)]
@@ -99,16 +139,14 @@ mod tests {
 
     #[test]
     fn of_spec_names_the_key_that_was_meant() {
-        let protection = "did you mean properties.skip_block_devices?";
+        let protection = "set properties.skip_block_devices instead";
         for (section, key, expected) in [
-            ("properties", "skip_block_device", "did you mean skip_block_devices?"),
-            ("properties", "skip-block-devices", "did you mean skip_block_devices?"),
+            ("properties", "expected_disk", "did you mean expected_disks?"),
+            ("properties", "skip-block-devices", protection),
             ("driver_info", "skip_block_devices", protection),
             ("instance_info", "skip_block_device", protection),
             ("extra", "skip_block_devices", protection),
             ("properties", "redfish_address", "did you mean driver_info.redfish_address?"),
-            ("properties", "automated_clean", "did you mean the field automated_clean?"),
-            ("extra", "protected", "did you mean the field protected?"),
             ("properties", "boot_mode", "did you mean boot_mode in properties.capabilities?"),
         ] {
             let found = of_spec(&spec(section, key, json!([])));
@@ -162,5 +200,27 @@ mod tests {
         );
         assert_eq!(of("!extra.colour"), ["no node has the key extra.colour"]);
         assert!(of("extra.rack!=r9,owner!=a").is_empty());
+    }
+
+    #[test]
+    fn check_selector_refuses_only_a_negated_near_miss() {
+        let specs =
+            [&spec("extra", "rack", json!("r1")), &spec("extra", "labels", json!({"zone": "a"}))];
+        for (text, is_refused) in [
+            ("extra.rak!=r1", true),
+            ("!extra.Rack", true),
+            ("extra.racks notin (r1,r2)", true),
+            ("extra.zone!=a", true),
+            ("extra.rack!=R1", true),
+            ("extra.rak=r1", false),
+            ("extra.keep!=true", false),
+            ("extra.rack!=r2", false),
+        ] {
+            assert_eq!(
+                check_selector(&text.parse().unwrap(), &specs).is_err(),
+                is_refused,
+                "{text}"
+            );
+        }
     }
 }

@@ -10,6 +10,7 @@ pub mod inspection;
 mod installer_disk;
 pub mod kexec;
 pub mod lookup;
+mod loss;
 pub mod mistakes;
 pub mod network;
 

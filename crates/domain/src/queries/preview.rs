@@ -22,13 +22,16 @@ use crate::model::survey::{
     DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Relocation, Shortfall, Source, Survey,
     Work, plan,
 };
-use crate::model::{Cause, Invalid, Problem, Reason, Refused, Rejection, Topic};
+use crate::model::{Cause, Invalid, Problem, Reason, Refused, Rejection};
 
 /// The mark of [`without_fates`]. It is no hexadecimal digit.
 const UNVERIFIED: char = 'u';
 
 const UNREAD_FILE: &str = ". No image cache has read the image file in time, so its digest could \
                            not be compared; give the image's checksum to avoid that";
+
+const FULL_ERASURE: &str = "all data is erased, because the disks may hold that of another tenant; \
+                            that takes seconds for NVMe drives, and up to a day for hard disks";
 
 /// What an order would do.
 #[derive(Debug, Clone)]
@@ -58,6 +61,8 @@ pub struct Preview {
     pub notes: Vec<String>,
     /// Whether the order would be accepted, and then fail if the disks are as in the inventory.
     pub would_fail: bool,
+    /// Whether a system is lost, or a disk that is not known to be blank.
+    pub loses_data: bool,
     /// The start of the deployed system, if kexec is asked for.
     pub start: Option<Start>,
     /// Digests of what the order is bound to, for [`confirm`].
@@ -95,11 +100,15 @@ pub fn preview_turn(
     if let Some(options) = terms.rollout.as_deref().filter(|_| spec.runs_runbooks()) {
         return preview_runbook(state, origin, options, node);
     }
-    let mut events = rollout::turn(state, origin, spec, terms, node)?;
+    let mut events = rollout::turn(state, origin, spec, terms, node, false)?;
     network::complete_plans(state, &mut events);
     let mut preview = of_events(state, &events, !terms.keeps(Part::RootDisk))?;
     if preview.start == Some(Start::Kexec) && spec.limits.canary > 0 {
         preview.notes.push("a canary is booted through the firmware instead".to_owned());
+    }
+    if spec.tests_boot() {
+        let note = "a canary must report its boot, or the rollout stops until `rollout resume`";
+        preview.notes.push(note.to_owned());
     }
     Ok(preview)
 }
@@ -134,9 +143,10 @@ fn of_events(
     let plans = plans_of(&after, node);
     let deploys = plans.iter().any(|it| [PlanKind::Deploy, PlanKind::Stage].contains(&it.kind));
     let deployment = node.deployment.as_deref().filter(|_| deploys);
-    let deploy_plan = plans.iter().find(|it| it.kind == PlanKind::Deploy);
+    let deploy_plan = plans.iter().find(|it| it.kind == PlanKind::Deploy).cloned();
     let http_url = state.owner(before).and_then(|owner| state.http_url(owner));
-    let start = deploy_plan.and_then(|plan| kexec::start(&after, node, plan, http_url, None));
+    let start =
+        deploy_plan.as_ref().and_then(|plan| kexec::start(&after, node, plan, http_url, None));
     let mut preview = Preview {
         node: node.clone(),
         disks: Vec::new(),
@@ -152,12 +162,18 @@ fn of_events(
         notes: start.iter().filter(|it| **it != Start::Kexec).map(Start::note).collect(),
         start,
         would_fail: false,
+        loses_data: false,
         facts: String::new(),
         earlier_facts: None,
     };
-    let handover = after.warnings(node.id).get(&Topic::Handover);
-    preview.notes.extend(handover.filter(|_| deploys).cloned());
+    let erases = preview.plans.iter().any(Plan::awaits_erasure);
+    if erases && (deploy_plan.is_some() || after.cleaning_changes_tenant(node)) {
+        preview
+            .notes
+            .extend((!after.always_erases_all_data(node)).then(|| FULL_ERASURE.to_owned()));
+    }
     preview.judge_disks(&after, deployment, resets_root)?;
+    preview.loses_data = super::loss::of_order(state, before, &preview);
     let values = expectation::read(state, events, "")?;
     let content = preview.digest.as_ref().or(preview.source.as_ref());
     preview.facts = preview.digests(&values, deployment, content);

@@ -2,39 +2,44 @@
 
 use std::str::FromStr;
 
-use crate::model::Invalid;
+use crate::machine::State;
+use crate::model::node::Node;
 use crate::model::selector::{Field, Selector};
+use crate::model::{Cause, Invalid};
 
-/// What an action can take from the owner of a node's allocation.
+/// What an action can take from the user of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Impact {
+    /// Nothing: it only reads.
+    Reads,
     /// Nothing.
     None,
-    /// The node, or what runs on it.
-    Disturbs,
-    /// The deployment that the owner is about to make.
+    /// The node, while the machine is left alone.
+    Withdraws,
+    /// What runs on the machine, or its data.
+    Stops,
+    /// The deployment that the owner of an allocation is about to make.
     Deploys,
 }
 
-const ACTIONS: [(Impact, &[&str]); 3] = [
+const ACTIONS: [(Impact, &[&str]); 5] = [
     (Impact::Deploys, &["deploy", "provide-and-deploy", "stage"]),
     (
-        Impact::Disturbs,
+        Impact::Stops,
         &[
             "rebuild",
             "undeploy",
             "provide",
-            "manage",
             "inspect",
             "clean",
             "service",
             "rescue",
-            "delete",
             "power-off",
             "shut-down",
             "reboot",
         ],
     ),
+    (Impact::Withdraws, &["manage", "delete"]),
     (
         Impact::None,
         &[
@@ -48,6 +53,7 @@ const ACTIONS: [(Impact, &[&str]); 3] = [
             "end-maintenance",
         ],
     ),
+    (Impact::Reads, &["read"]),
 ];
 
 impl FromStr for Impact {
@@ -69,9 +75,31 @@ impl Impact {
         let mentions = |field| selector.is_some_and(|it| it.mentions(field));
         match self {
             _ if mentions(Field::Allocated) => false,
-            Self::None => false,
-            Self::Disturbs => selector.is_none() || mentions(Field::State),
+            Self::Reads | Self::None => false,
+            Self::Withdraws | Self::Stops => selector.is_none() || mentions(Field::State),
             Self::Deploys => true,
         }
+    }
+
+    /// The cause for which the action leaves out this one among several nodes.
+    #[must_use]
+    pub fn skips(self, state: &State, node: &Node, selector: Option<&Selector>) -> Option<Cause> {
+        let includes_protected = selector.is_some_and(|it| it.mentions(Field::Protected));
+        let is_allocated = self.skips_allocated(selector) && node.allocation.is_some();
+        let set_aside = state.set_aside(node, includes_protected).map(|it| it.0);
+        let stops = [Self::Stops, Self::Deploys].contains(&self);
+        set_aside.filter(|_| stops).or_else(|| is_allocated.then_some(Cause::NodeAllocated))
+    }
+}
+
+/// The word for the nodes that a selection skips for the cause of this name.
+#[must_use]
+pub fn describe_skip(cause: &str) -> &'static str {
+    if cause == Cause::NodeProtected.as_str() {
+        "protected"
+    } else if cause == Cause::SystemNotAdopted.as_str() {
+        "not adopted"
+    } else {
+        "allocated"
     }
 }

@@ -11,7 +11,8 @@ use crate::model::disks::{Hints, has_operator, selected};
 use crate::model::node::{Disk, DiskHints, Node};
 use crate::model::survey::identity::{id_hint, missing, stable_hints};
 use crate::model::survey::{
-    Fate, Home, Place, RootRequest, RootVolume, Source, Survey, Work, Writer, lasting, plan,
+    Fate, Home, Location, Place, RootRequest, RootVolume, Source, Survey, Work, Writer, lasting,
+    plan,
 };
 use crate::model::{Problem, Reason};
 
@@ -127,7 +128,7 @@ fn on_system_disk(home: &Disk, given: &Hints, survey: &Survey) -> PythonAgentRoo
 
 /// The node as ironic-python-agent gets it, with the hints of [`python_agent_root`]. The disks that
 /// are protected by their position are also protected by their id, because it does not stop for an
-/// entry that matches no disk.
+/// entry that matches no disk. So are the known remote disks, which it would erase like local ones.
 #[must_use]
 pub fn for_python_agent(state: &State, node: &Node) -> Node {
     let mut bound = node.clone();
@@ -135,11 +136,32 @@ pub fn for_python_agent(state: &State, node: &Node) -> Node {
         deployment.spec.root_device = root.hints;
     }
     let ids = state.protected_ids(node).into_iter().map(|(name, value)| json!({ name: value }));
-    let properties = &mut Arc::make_mut(&mut bound.spec).properties;
-    if let Some(Value::Array(entries)) = properties.get_mut("skip_block_devices") {
-        entries.extend(ids);
+    let added: Vec<_> =
+        ids.chain(remote_disks(state, &bound).map(|(name, id)| json!({ name: id }))).collect();
+    if !added.is_empty() {
+        let properties = &mut Arc::make_mut(&mut bound.spec).properties;
+        if let Value::Array(entries) =
+            properties.entry("skip_block_devices").or_insert_with(|| json!([]))
+        {
+            entries.extend(added);
+        }
     }
     bound
+}
+
+/// The ids of the remote disks that no rule allows to be erased, and that the hints do not select.
+fn remote_disks(state: &State, node: &Node) -> impl Iterator<Item = (String, String)> + use<> {
+    let survey = last_survey(state, node);
+    let planned =
+        plan(&survey, &rules(state, node).unwrap_or_default(), &Work::new(None, Fate::Erased));
+    let hints = node.deployment.as_ref().map(|it| &it.spec.root_device).filter(|it| !it.is_empty());
+    let is_root =
+        |disk: &Disk| hints.is_some_and(|it| !selected(it, std::slice::from_ref(disk)).is_empty());
+    let disks = survey.disks.iter().zip(planned.fates);
+    let remote = disks.filter(|(it, own)| {
+        it.location == Location::Remote && own.fate == Fate::Kept && !is_root(&it.disk)
+    });
+    Vec::from_iter(remote.filter_map(|(it, _)| it.disk.id_hint())).into_iter()
 }
 
 /// The root volume, if the request has no hints and no system's disk comes first.

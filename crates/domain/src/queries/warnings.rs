@@ -8,7 +8,7 @@ use crate::machine::{CommandBody, ProvisionVerb, State};
 use crate::model::disks::selected;
 use crate::model::ids::PlanId;
 use crate::model::node::{
-    DeployInterface, DeploymentSpec, Node, StaticNetwork, Step, drive_network_problem,
+    ConfigDrive, DeployInterface, DeploymentSpec, Node, StaticNetwork, Step, drive_network_problem,
 };
 use crate::model::port::{LinkKey, MacAddress};
 
@@ -19,21 +19,17 @@ pub fn of_order(state: &State, node: &Node, body: &CommandBody) -> Vec<String> {
         if let CommandBody::Provision { verb, .. } = body.order() { Some(verb) } else { None };
     let cleans = matches!(verb, Some(ProvisionVerb::Provide | ProvisionVerb::Clean(_)))
         || matches!(body.order(), CommandBody::ProvideAndDeploy { .. });
-    let mut warnings = Vec::new();
-    if cleans && state.system(node).is_some() {
-        warnings.push(
-            "the machine has a system whose adoption has failed, and cleaning or a deployment \
-             erases it; `node abort` stops this order, and `node adopt` keeps the system"
-                .to_owned(),
-        );
-    }
     let is_in_band = !node.spec.interface("inspect").ends_with("redfish");
-    if matches!(verb, Some(ProvisionVerb::Inspect)) && is_in_band && state.system(node).is_some() {
-        warnings.push(
-            "the machine has a system whose adoption has failed, and the inspection stops it; \
-             `node abort` stops this order"
-                .to_owned(),
-        );
+    let inspects = matches!(verb, Some(ProvisionVerb::Inspect)) && is_in_band;
+    let mut warnings = Vec::new();
+    // A selection skips such a node, so the caller has named it.
+    if (cleans || inspects) && state.system(node).is_some() {
+        let effect =
+            if cleans { "cleaning or a deployment erases it" } else { "the inspection stops it" };
+        warnings.push(format!(
+            "the machine has a system whose adoption has failed, and {effect}; `node abort` stops \
+             this order, and `node adopt` keeps the system"
+        ));
     }
     if matches!(verb, Some(ProvisionVerb::Undeploy))
         && interface_of(node) == DeployInterface::Noop
@@ -64,15 +60,7 @@ fn of_step_order(state: &State, node: &Node, steps: &[Step]) -> Option<String> {
 /// The warning for the preview of a deployment that gives nobody a way to log in.
 #[must_use]
 pub fn of_login(spec: &DeploymentSpec) -> Option<String> {
-    let has_login = spec.config_drive.as_ref().is_some_and(|drive| {
-        let has_keys = ["public_keys", "keys", "admin_pass"]
-            .iter()
-            .any(|it| drive.meta_data.contains_key(*it));
-        has_keys
-            || drive.user_data.is_some()
-            || drive.vendor_data.is_some()
-            || !drive.files.is_empty()
-    });
+    let has_login = spec.config_drive.as_ref().is_some_and(ConfigDrive::may_give_login);
     (spec.deploy_interface == DeployInterface::Direct && !has_login).then(|| {
         "the deployment has no SSH key and no user data, so nobody can log in unless the image has \
          an account of its own; add one (in a command, --ssh-key or --user-data)"
@@ -80,15 +68,19 @@ pub fn of_login(spec: &DeploymentSpec) -> Option<String> {
     })
 }
 
-/// The warning for a deployment whose system will probably have no network on these nodes.
+/// Why cloud-init cannot use the network data of the deployment's config drive.
+#[must_use]
+pub fn of_network_format(spec: &DeploymentSpec) -> Option<String> {
+    let problem = drive_network_problem(spec.config_drive.as_ref()?.network_data.as_ref()?)?;
+    Some(format!("cloud-init cannot use the config drive's network data: it {problem}"))
+}
+
+/// The warning for a deployment without network data, on nodes that may have no DHCP.
 #[must_use]
 pub fn of_network(spec: &DeploymentSpec, nodes: &[&Node]) -> Option<String> {
     let drive = spec.config_drive.as_ref();
-    if let Some(data) = drive.and_then(|it| it.network_data.as_ref()).filter(|it| !it.is_empty()) {
-        let problem = drive_network_problem(data)?;
-        return Some(format!(
-            "cloud-init cannot use the config drive's network data: it {problem}"
-        ));
+    if drive.and_then(|it| it.network_data.as_ref()).is_some_and(|it| !it.is_empty()) {
+        return None;
     }
     let mut paths = drive.iter().flat_map(|it| &it.files).flat_map(|it| &it.paths);
     let has_file = paths.any(|it| it.ends_with("network_data.json") || it == "network-config");
@@ -128,7 +120,8 @@ pub fn of_network_cards(state: &State, spec: &DeploymentSpec, nodes: &[&Node]) -
     };
     Some(format!(
         "the config drive's network data is for {first}, which is no network card of {label}{more}, \
-         so such a system will have no network; give each node its own network data"
+         so such a system will have no network; give each node its own network data, or record a \
+         new card with `port create`"
     ))
 }
 

@@ -196,7 +196,7 @@ fn shortage_of_a_project_counts_only_its_nodes() {
 }
 
 #[test]
-fn critical_health_excludes_a_node_only_with_the_setting() {
+fn critical_health_excludes_a_node_unless_the_setting_is_off() {
     let mut world = fleet("a");
     world.expect(CommandBody::SyncHealth {
         node: node(0),
@@ -204,9 +204,11 @@ fn critical_health_excludes_a_node_only_with_the_setting() {
         incarnation: Uuid::from_u128(1).into(),
         health: MachineHealth::Critical,
     });
+    let values = [("allocations.exclude_critical_health".into(), Some("false".into()))].into();
+    world.expect(CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] });
     assert_eq!(allocate(&mut world, 1, "ttl:1"), "a");
     assert_eq!(expire(&mut world), 0);
-    let values = [("allocations.exclude_critical_health".into(), Some("true".into()))].into();
+    let values = [("allocations.exclude_critical_health".into(), None)].into();
     world.expect(CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] });
     assert_eq!(allocate(&mut world, 1, ""), "health leaves 0");
     assert_eq!(allocate_one(&mut world).unwrap(), "health");

@@ -140,3 +140,17 @@ fn loss_of_more_than_a_crash_explains_is_refused() {
     let world = World::available();
     convert(&world, world.commands.len()).unwrap_err();
 }
+
+#[test]
+fn disks_of_a_node_that_has_changed_hands_are_erased_before_its_next_tenant() {
+    for (lessees, is_erased) in [(&[][..], false), (&["a", ""], true)] {
+        let mut world = World::available();
+        for lessee in lessees {
+            world.update(FieldChange::Lessee((*lessee).to_owned())).unwrap();
+        }
+        world.state = convert(&world, 0).unwrap().state;
+        deploy(&mut world);
+        let steps = &world.node().plan.as_ref().unwrap().steps;
+        assert_eq!(steps.iter().any(|it| it.step == Step::EraseDevices), is_erased, "{lessees:?}");
+    }
+}

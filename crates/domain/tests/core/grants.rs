@@ -18,7 +18,7 @@ fn grant(world: &mut World, key: &str, value: &str) -> Outcome {
 }
 
 fn leased() -> World {
-    let mut world = World::available();
+    let mut world = World::erased();
     world.update(FieldChange::Owner("site".to_owned())).unwrap();
     world.update(FieldChange::Lessee("red".to_owned())).unwrap();
     world

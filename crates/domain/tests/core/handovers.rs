@@ -2,7 +2,6 @@
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::tenancy::Inherited;
-use bessemer_domain::model::Topic;
 use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::ids::AllocationId;
 use bessemer_domain::model::node::{
@@ -112,6 +111,7 @@ pub(crate) fn with_key(key: &str, user_data: Option<&str>) -> DeploymentSpec {
 fn rebuild_belongs_to_new_lessee_only_if_config_drive_is_reset() {
     for resets in [true, false] {
         let mut world = World::available();
+        world.keep_disks();
         lease(&mut world, "red");
         deploy(&mut world, with_key("red", Some("cmVk")));
         world.settle();
@@ -124,12 +124,6 @@ fn rebuild_belongs_to_new_lessee_only_if_config_drive_is_reset() {
         world.expect(body.with_terms(terms));
         world.settle();
         assert_eq!(world.state.inherited(world.node()).is_none(), resets);
-        let warning = &world.state.warnings(world.subject)[&Topic::Handover];
-        assert_eq!(warning.contains("keeps its config drive"), !resets, "{warning}");
-
-        world.verb(ProvisionVerb::Undeploy).unwrap();
-        world.settle();
-        assert!(world.state.warnings(world.subject).is_empty());
     }
 }
 
@@ -237,11 +231,13 @@ fn fail_at(world: &mut World, step: Step) {
 }
 
 fn rebuild_with_new_drive(world: &mut World) {
+    world.keep_disks();
     let verb = ProvisionVerb::Rebuild(Some(Box::new(with_key("red", None))));
     let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
     let mut terms = Terms::default();
     terms.reset.insert(Part::ConfigDrive);
     world.expect(body.with_terms(terms));
+    world.update(FieldChange::AutomatedClean(None)).unwrap();
 }
 
 #[track_caller]

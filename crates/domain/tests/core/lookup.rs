@@ -37,6 +37,7 @@ fn enroll(world: &mut World, name: &str, addresses: &[&str], uuid: &str, serial:
 
 fn machine(addresses: &[&str], uuid: &str, serial: &str) -> Evidence {
     Evidence {
+        held_token: None,
         boot_token: None,
         identity: SystemIdentity::new(uuid, [serial]),
         addresses: addresses.iter().map(|address| address.parse().unwrap()).collect(),
@@ -125,4 +126,38 @@ fn node_keeps_its_first_conflict_until_it_is_updated() {
     assert_eq!(world.node().machine.lookup_conflict.as_deref(), Some("first"));
     world.set_property("system_serial", json!("S-A1"));
     assert_eq!(world.node().machine.lookup_conflict, None);
+}
+
+#[test]
+fn token_in_the_iso_is_required_unless_the_agent_comes_from_elsewhere() {
+    use bessemer_domain::machine::ProvisionVerb;
+    use bessemer_domain::model::node::{BootInterface, FieldChange};
+
+    let mut world = World::new();
+    world.register_for("c1", 1, &["fake", "redfish"]);
+    let (node, address) = (NodeId::new(Uuid::from_u128(0x100)), "52:54:00:00:07:01");
+    let mut spec = Box::new(NodeSpec { driver: "redfish".to_owned(), ..NodeSpec::default() });
+    spec.driver_info.insert("redfish_address".to_owned(), "https://bmc".into());
+    let ports = vec![(PortId::new(Uuid::from_u128(0x101)), address.parse().unwrap())];
+    world.expect(CommandBody::CreateNode { node, name: None, spec, ports });
+    world.subject = node;
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    world.record(vec![
+        MachineFact::BootToken("ab".repeat(32)),
+        MachineFact::BootTokenRequired(true),
+    ]);
+    let mut elsewhere = world.clone();
+    elsewhere.update(FieldChange::BootInterface(Some(BootInterface::Ipxe))).unwrap();
+    for world in [&mut world, &mut elsewhere] {
+        world.verb(ProvisionVerb::Provide).unwrap();
+    }
+    let clone = machine(&[address], "", "");
+    let refused = find(&world.state, &clone);
+    assert!(
+        matches!(&refused, Lookup::Conflict { message, .. } if message.contains("external_boot_server"))
+    );
+    assert!(matches!(find(&elsewhere.state, &clone), Lookup::Found(_)));
+    let own = Evidence { boot_token: Some((node, "ab".repeat(32))), ..clone };
+    assert!(matches!(find(&world.state, &own), Lookup::Found(_)));
 }

@@ -125,6 +125,7 @@ fn identity_of_another_node_warns_and_is_neither_recorded_nor_accepted() {
 
     world.record(vec![MachineFact::BootToken("token".to_owned())]);
     let evidence = Evidence {
+        held_token: None,
         boot_token: Some((own, "token".to_owned())),
         identity: board(2),
         addresses: Vec::new(),

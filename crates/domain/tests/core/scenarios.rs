@@ -41,7 +41,9 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 51] = [
+pub(crate) const SCENARIOS: [Scenario; 53] = [
+    ("left_systems", crate::orders::left_systems::scenario),
+    ("resealed_requests", crate::orders::config_drives::scenario),
     ("runbook_rollout", crate::runbook_rollouts::scenario),
     ("bmc_facts", crate::boot_mode::scenario),
     ("config_drives", crate::orders::config_drives::scenario),

@@ -127,13 +127,13 @@ fn rebuild_between_two_leases_stays_the_last_lessees_unless_it_resets_the_drive(
         ("new", true, "red"),
     ] {
         let mut world = running(with_key("blue", None));
+        world.keep_disks();
         lease(&mut world, "");
         let verb = ProvisionVerb::Rebuild(Some(Box::new(with_key(key, None))));
         let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
         send_with(&mut world, body, |it| it.reset.extend(resets.then_some(Part::ConfigDrive)))
             .unwrap();
         world.settle();
-        assert_eq!(world.state.warnings(world.subject).is_empty(), user == "blue");
         for project in ["red", "blue"] {
             lease(&mut world, project);
             assert_eq!(enters(&world, project), project == user, "{key} {resets} {project}");
@@ -182,6 +182,7 @@ fn rebuild_that_inherits_the_arguments_of_a_step_stays_with_their_tenant() {
     for resets_steps in [false, true] {
         let mut world =
             running(DeploymentSpec { deploy_steps: vec![step.clone()], ..deployment() });
+        world.keep_disks();
         lease(&mut world, "red");
         let verb = ProvisionVerb::Rebuild(Some(Box::new(with_key("red", None))));
         let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
@@ -295,8 +296,6 @@ fn instance_is_refused_on_a_node_that_is_leased_to_another_project() {
     let mut world = World::available();
     lease(&mut world, "red");
     world.update(info("project_id", "blue")).unwrap();
-    assert_eq!(check_instance(&world.state, world.node()), Ok(()));
-    enable_automatic_lessee(&mut world);
     let error = check_instance(&world.state, world.node()).unwrap_err().to_string();
     assert!(error.contains("leased to another project"), "{error}");
     world.update(info("project_id", "red")).unwrap();

@@ -22,6 +22,7 @@ use uuid::Uuid;
 pub(crate) const NODE: u128 = 0x0a;
 
 /// A state, with the commands and events that produced it.
+#[derive(Clone)]
 pub(crate) struct World {
     pub(crate) state: State,
     pub(crate) history: Vec<SealedEvent>,
@@ -115,6 +116,25 @@ impl World {
         world.settle();
         assert_eq!(world.node().provision.state, ProvisionState::Available);
         world
+    }
+
+    /// A cluster whose `available` node has nobody's data on its disks.
+    pub(crate) fn erased() -> Self {
+        let mut world = Self::new();
+        for verb in [
+            ProvisionVerb::Manage,
+            ProvisionVerb::Clean(vec![Step::EraseDevices]),
+            ProvisionVerb::Provide,
+        ] {
+            world.verb(verb).unwrap();
+            world.settle();
+        }
+        world
+    }
+
+    /// Turns automated cleaning off, which lets a rebuild give the disks to another tenant.
+    pub(crate) fn keep_disks(&mut self) {
+        self.update(FieldChange::AutomatedClean(Some(false))).unwrap();
     }
 
     /// A cluster whose node has just been requested to deploy.

@@ -4,9 +4,12 @@
 mod document;
 mod effective;
 mod problems;
+mod reloaded;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+
+pub use self::reloaded::Reloaded;
 
 /// Permissions of users who are neither the file's owner nor in its group.
 const OTHERS: u32 = 0o007;

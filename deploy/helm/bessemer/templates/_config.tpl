@@ -117,7 +117,7 @@ http:
   https:
     listen: 0.0.0.0:6388
     advertised_url: https://{{ .address }}:6388
-{{- if and .Values.conductor.storage (not ((.Values.conductor.config).logs).dir) }}
+{{- if and (include "bessemer.conductorStorage" . | fromYaml) (not ((.Values.conductor.config).logs).dir) }}
 logs:
   dir: /var/lib/bessemer/operation-logs
 {{- end }}

@@ -141,3 +141,19 @@ volumeClaimTemplates:
   {{- toJson . }}
 {{- end }}
 {{- end }}
+
+{{/* The conductors' volume, or nothing. Kubernetes cannot change that of an existing StatefulSet. */}}
+{{- define "bessemer.conductorStorage" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (print (include "bessemer.name" .) "-conductor") }}
+{{- if .Values.conductor.storage }}
+{{- toYaml .Values.conductor.storage }}
+{{- else if kindIs "bool" .Values.conductor.storage }}
+{{- else if not $set }}
+size: 1Gi
+{{- else }}
+{{- range $set.spec.volumeClaimTemplates }}
+size: {{ quote .spec.resources.requests.storage }}
+className: {{ .spec.storageClassName | default "" | quote }}
+{{- end }}
+{{- end }}
+{{- end }}

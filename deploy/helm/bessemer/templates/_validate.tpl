@@ -46,7 +46,7 @@
 
 {{- /* Kubernetes would refuse this change too, but only after Helm has applied the others. */}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print $name "-conductor") }}
-  {{- if ne (empty .spec.volumeClaimTemplates) (empty $.Values.conductor.storage) }}
+  {{- if ne (empty .spec.volumeClaimTemplates) (include "bessemer.conductorStorage" $ | fromYaml | empty) }}
     {{- fail (printf "conductor.storage cannot be added to or removed from an existing StatefulSet, so nothing was changed. Stop the conductors, and repeat the upgrade:\n\n  kubectl -n %s delete statefulset %s --cascade=foreground" .metadata.namespace .metadata.name) }}
   {{- end }}
 {{- end }}

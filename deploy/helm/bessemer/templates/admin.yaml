@@ -55,7 +55,7 @@ spec:
             {{- include "bessemer.adminLogin" . | nindent 12 }}
             - {name: INTERVAL_MINUTES, value: {{ quote $backup.intervalMinutes }}}
             - {name: KEEP, value: {{ quote $backup.keep }}}
-            - {name: COMPRESS, value: {{ $backup.compress | default false | quote }}}
+            - {name: COMPRESS, value: {{ dig "compress" true $backup | quote }}}
           resources: {{ toJson .Values.admin.resources }}
           volumeMounts:
             - {name: scripts, mountPath: /etc/bessemer/scripts, readOnly: true}

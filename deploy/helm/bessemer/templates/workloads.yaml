@@ -4,6 +4,10 @@
 {{- range $component, $own := include "bessemer.components" . | fromYaml }}
 {{- $this := list $ $component }}
 {{- $values := get $.Values $own.valuesKey }}
+{{- $storage := $values.storage }}
+{{- if eq $component "conductor" }}
+{{- $storage = include "bessemer.conductorStorage" $ | fromYaml }}
+{{- end }}
 {{- $selector := include "bessemer.selector" $this | fromYaml | toJson }}
 {{- $files := include "bessemer.configFiles" $this | trim }}
 ---
@@ -159,13 +163,13 @@ spec:
                   items: [{key: ca.crt, path: otlp-ca.pem}]
               {{- end }}
         - {name: tmp, emptyDir: {}}
-        {{- if not $values.storage }}
+        {{- if not $storage }}
         - {name: data, emptyDir: {}}
         {{- end }}
         {{- range $values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
-  {{- with $values.storage }}
+  {{- with $storage }}
   {{- include "bessemer.claim" . | nindent 2 }}
   {{- end }}
 {{- end }}

@@ -48,9 +48,14 @@ pub(super) fn find(table: &Table) -> Option<Esp> {
 
 /// The signatures of all partitions of a disk.
 pub(super) fn signatures(disk: &OpenDisk) -> Result<Vec<Signature>, DiskError> {
-    Ok(match partition::read(disk)? {
+    Ok(signatures_in(partition::read(disk)?.as_ref()))
+}
+
+/// The signatures of all partitions of a table.
+pub(super) fn signatures_in(table: Option<&Table>) -> Vec<Signature> {
+    match table {
         Some(Table::Gpt(gpt)) => gpt.partitions().map(|it| it.guid.to_bytes_le()).collect(),
         Some(Table::Mbr(mbr)) => vec![mbr_signature(mbr.sector())],
         None => Vec::new(),
-    })
+    }
 }

@@ -4,13 +4,16 @@
 mod copy;
 mod entry;
 mod esp;
+mod left;
 mod loader;
 mod rivals;
 mod variables;
 
 pub(crate) use copy::{check_present, check_readable, install};
+pub(crate) use left::ProtectedSystem;
 pub(crate) use variables::Variables;
 
+use bessemer_domain::model::survey::Fate;
 use bessemer_image::partition::{Extent, Table};
 use bessemer_runtime::chain;
 
@@ -35,11 +38,18 @@ pub(crate) fn make_first(machine: &Machine, disk: &OpenDisk) -> Result<Vec<Strin
     let variables = machine.efi_variables();
     let copies = if variables.is_some() { copy_to_members(disk)? } else { Vec::new() };
     let survey = machine.survey();
-    let rivals = Rivals::of(&survey, &disk.name(), machine.replaced_disk(&survey).as_slice());
+    let left = machine.left_disk(&disk.name());
+    let index = survey.disks.iter().position(|it| left.iter().any(|left| left.0 == it.disk));
+    let replaced = Vec::from_iter(machine.replaced_disk(&survey).into_iter().chain(index));
+    let mut rivals = Rivals::of(&survey, &disk.name(), &replaced);
     let own = esp::signatures(disk)?;
     let mut warnings = Vec::new();
     if let Some(variables) = variables {
         warnings.extend(enter(&variables, disk, &copies, &own, &rivals)?);
+    }
+    if let Some((left, Fate::AtRisk)) = &left {
+        left::disable(left)?;
+        rivals.forget(left);
     }
     warnings.extend(rivals.warnings(machine.boot_mode().parse().ok(), &own));
     for warning in &warnings {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bessemer_domain::model::node::BootMode;
+use bessemer_domain::model::node::{BootMode, Disk};
 use bessemer_domain::model::survey::{Location, Survey, SurveyedDisk};
 
 use super::esp::{self, Signature};
@@ -40,6 +40,11 @@ impl Rivals {
             }
         };
         Self(survey.disks.iter().enumerate().filter(|(_, it)| !is_own(it)).map(rival).collect())
+    }
+
+    /// Leaves out a disk that can no longer boot.
+    pub(super) fn forget(&mut self, disk: &Disk) {
+        self.0.retain(|it| it.surveyed.disk != *disk);
     }
 
     fn find(&self, signature: &Signature) -> Option<&Rival> {

@@ -49,7 +49,8 @@ fn viewing<T>(disk: &OpenDisk, inspect: impl FnOnce(&DiskView<'_>) -> T) -> T {
     inspect(&DiskView { name: disk.name(), geometry: disk.geometry(), read: &read })
 }
 
-fn existing(disk: &OpenDisk, table: &Table) -> Result<Vec<Extent>, TaskError> {
+/// The partitions that hold a config drive.
+pub(crate) fn existing(disk: &OpenDisk, table: &Table) -> Result<Vec<Extent>, TaskError> {
     viewing(disk, |view| view.existing(table))
 }
 

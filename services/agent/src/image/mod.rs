@@ -34,6 +34,7 @@ use bessemer_wire::deployment::partitions_from_proto;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::boot_loader::ProtectedSystem;
 use crate::disk::OpenDisk;
 use crate::machine::Machine;
 use crate::memory;
@@ -65,12 +66,19 @@ pub(crate) async fn write(
     stop: &CancellationToken,
 ) -> Result<WriteReport, TaskError> {
     let began = Instant::now();
-    let root = {
+    let (root, protected_system) = {
         let machine = machine.clone();
         let hints = task.root_device.clone();
-        blocking(move || machine.root_device(&hints)).await?
+        blocking(move || {
+            let root = machine.root_device(&hints)?;
+            let protected_system = ProtectedSystem::of(&machine, &root.disk.name);
+            Ok((root, protected_system))
+        })
+        .await?
     };
-    let target = Arc::new(target_of(&task, OpenDisk::open(&root.path)?)?.checked_as(&task));
+    let target = Arc::new(
+        target_of(&task, OpenDisk::open(&root.path)?)?.checked_as(&task, protected_system),
+    );
     let report = match task.source {
         Some(Source::Pack(pack)) => {
             let client = HttpClient::new(machine.transport(), meter)?;
@@ -117,6 +125,7 @@ fn boot_to_proto(boot: bessemer_image::boot::Boot) -> bessemer_proto::v1::ImageB
         uefi: boot.uefi,
         architectures: boot.architectures,
         summary: boot.summary,
+        cloud_init: boot.cloud_init,
     }
 }
 

@@ -1,5 +1,6 @@
 //! Finds the place for an image without changing a disk.
 
+use bessemer_domain::model::survey::Fate;
 use bessemer_proto::v1::{FindRootDeviceReport, FindRootDeviceTask};
 use bessemer_wire::deployment::partitions_from_proto;
 
@@ -27,7 +28,10 @@ pub(crate) fn find_root_device(
         }
     }
     let mut report = FindRootDeviceReport::default();
-    let others = machine.all_disks().into_iter().filter(|found| found.path != root.path);
+    let left = machine.left_disk(&disk.name).filter(|it| it.1 == Fate::AtRisk);
+    let is_left = |name: &str| left.iter().any(|it| it.0.name == name);
+    let others = machine.all_disks().into_iter();
+    let others = others.filter(|found| found.path != root.path && !is_left(&found.disk.name));
     let with_drive = others.filter(|found| config_drive::is_on(&found.path).unwrap_or(false));
     report.other_config_drives = with_drive.map(|found| found.disk).collect();
     report.disk = Some(disk.clone());

@@ -15,8 +15,8 @@ use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{
-    PackSource, Progress, RelayOrder, RescueReport, SyncReport, TaskFailed, TaskSucceeded,
-    WriteImageTask,
+    EraseDevicesTask, PackSource, Progress, RelayOrder, RescueReport, SyncReport, TaskFailed,
+    TaskSucceeded, WriteImageTask,
 };
 use bessemer_runtime::{chain, telemetry};
 use bessemer_session::step_of;
@@ -205,9 +205,7 @@ async fn perform(
                 .map(TaskResult::Erase)
         }
         Some(Task::EraseDevices(task)) => {
-            blocking(move || erase::erase_devices(&machine, &task_id, &task, &meter, &stop))
-                .await
-                .map(TaskResult::Erase)
+            blocking(move || erase_machine(&machine, &task_id, &task, &meter, &stop)).await
         }
         Some(Task::CreateRaid(task)) => {
             blocking(move || raid::create(&machine, &task.arrays, resume))
@@ -246,6 +244,19 @@ async fn perform(
             .map(TaskResult::Plugin),
         None => Err(TaskError::invalid("task", "", "is of a kind that this agent does not know")),
     }
+}
+
+/// Erases the disks, and then the TPM, whose keys may unlock them.
+fn erase_machine(
+    machine: &Machine,
+    task_id: &str,
+    task: &EraseDevicesTask,
+    meter: &Meter,
+    stop: &CancellationToken,
+) -> Result<TaskResult, TaskError> {
+    let mut report = erase::erase_devices(machine, task_id, task, meter, stop)?;
+    report.tpm = crate::tpm::after_erasure(machine, task).unwrap_or_default();
+    Ok(TaskResult::Erase(report))
 }
 
 /// Runs disk I/O on the blocking thread pool.

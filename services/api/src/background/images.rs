@@ -54,7 +54,7 @@ pub(crate) async fn run(api: Arc<Api>) {
 impl Maintenance {
     async fn round(&mut self, api: &Api) {
         let caches = api.image_caches();
-        let inventory = Inventory::collect(&caches, api.ledger.look(State::cluster_id)).await;
+        let inventory = Inventory::collect(&caches, Some(&api.ledger.state())).await;
         let mut changes = inventory.reports();
         changes.truncate(CHANGES_MAX);
         changes.extend(finish_evictions(&caches, &inventory).await);

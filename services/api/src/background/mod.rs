@@ -10,4 +10,5 @@ pub(crate) mod images;
 pub(crate) mod metrics;
 pub(crate) mod retention;
 pub(crate) mod return_guard;
+pub(crate) mod sealing;
 pub(crate) mod site;

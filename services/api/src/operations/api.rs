@@ -155,6 +155,7 @@ impl Api {
         mask::check_no_login(body.order())?;
         let stored = |id| self.ledger.look(|state| Some(Arc::clone(&state.node(id)?.spec)));
         bessemer_secrets::check_pull_secrets(&body, stored)?;
+        self.check_no_sealed_text(&mut body)?;
         if let Some(keys) = &self.keys {
             keys.seal(&mut body)?;
         }

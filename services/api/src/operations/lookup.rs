@@ -173,7 +173,8 @@ fn evidence(request: &v1::LookupRequest) -> Result<Evidence, Invalid> {
         ));
     }
     let identity = SystemIdentity::new(&request.system_uuid, &request.serial_numbers);
-    Ok(Evidence { boot_token, identity, addresses })
+    let held_token = (!request.token.is_empty()).then(|| digest(&request.token));
+    Ok(Evidence { boot_token, held_token, identity, addresses })
 }
 
 fn described(addresses: &[MacAddress], request: &v1::LookupRequest) -> String {

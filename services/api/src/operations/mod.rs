@@ -41,7 +41,7 @@ mod request_span;
 pub(crate) mod rescue;
 pub(crate) mod resource;
 pub(crate) mod rollout;
-mod secrets;
+pub(crate) mod secrets;
 pub(crate) mod share;
 pub(crate) mod site;
 pub(crate) mod template;

@@ -8,8 +8,10 @@
 use std::sync::LazyLock;
 
 use bessemer_access::{Role, Who};
+use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::template::Template;
 use bessemer_proto::{FILE_DESCRIPTOR_SET, v1};
+use bessemer_secrets::{KeyRing, opened_step};
 use bessemer_wire::mask::{self, MASK};
 use bessemer_wire::{ApiError, Failure, event, redact, template};
 use prost::Name;
@@ -78,10 +80,15 @@ impl Clearance {
     }
 
     /// A template. Only admins, who send it back, see the secrets in its steps' arguments.
-    pub(crate) fn template(self, stored: &Template) -> v1::Template {
+    pub(crate) fn template(self, keys: Option<&KeyRing>, stored: &Template) -> v1::Template {
         let mut shown = stored.clone();
-        for step in shown.spec.steps.iter_mut().filter(|_| self != Self::Records) {
-            step.args = mask::masked(&step.args);
+        for step in &mut shown.spec.steps {
+            let opened = opened_step(keys, NodeId::new(uuid::Uuid::nil()), step);
+            step.args = match opened {
+                Ok(opened) if self == Self::Records => opened.args,
+                Ok(opened) => mask::masked(&opened.args),
+                Err(_) => mask::masked(&step.args),
+            };
         }
         template::to_proto(&shown)
     }
@@ -112,10 +119,10 @@ fn redact_fields(message: &mut DynamicMessage) -> Option<()> {
 
 fn redact_field(name: &str, value: &mut Value) -> Option<()> {
     match value {
-        Value::String(text) if text.contains("://") => {
-            let mut json = json!(text);
+        Value::String(text) if text.contains("://") || name == "ks_template" => {
+            let mut json = json!({name: text});
             redact::value(&mut json);
-            json.as_str()?.clone_into(text);
+            json[name].as_str()?.clone_into(text);
         }
         Value::Bytes(bytes) if FILE_FIELDS.contains(&name) && !bytes.is_empty() => {
             *bytes = MASK.into()

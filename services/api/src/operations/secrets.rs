@@ -1,14 +1,14 @@
 //! Seals all stored secrets with the newest key.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::node::{DriveHolder, FieldChange, JsonMap, Node};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{DriveHolder, FieldChange, JsonMap, Node, StoredRequest};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::resource::Edit;
-use bessemer_domain::model::site::settings::SEAL_CONFIG_DRIVES;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_secrets::KeyRing;
-use bessemer_wire::{ApiError, mask};
+use bessemer_secrets::{KeyRing, has_unsealed_drive, has_unsealed_request, is_partly_unsealed};
+use bessemer_wire::ApiError;
 use futures::future::join_all;
 
 use crate::operations::api::{Api, Freshness};
@@ -17,6 +17,15 @@ use crate::operations::deployment::sealing::seal_stored_drive;
 
 const COMMITS_AT_ONCE: usize = 64;
 const RESEAL_ATTEMPTS: usize = 6;
+
+/// The resources that are written again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Those that have a private value in the clear.
+    Unsealed,
+    /// Also those that have one with an older key.
+    All,
+}
 
 impl Api {
     pub(crate) async fn rotate_secrets(
@@ -32,108 +41,68 @@ impl Api {
         let keys = &KeyRing::open(path).map_err(|error| {
             Invalid::new("secret_keys_file", "", format!("is unusable: {error}"))
         })?;
+        self.reseal_all(&requester.who.actor(), keys, Scope::All).await
+    }
+
+    pub(crate) async fn reseal_all(
+        &self,
+        actor: &str,
+        keys: &KeyRing,
+        scope: Scope,
+    ) -> Result<v1::RotateSecretsResponse, ApiError> {
         let state = self.state(Freshness::Latest).await?;
         let mut response = v1::RotateSecretsResponse::default();
-        let seals_drives = self.setting(SEAL_CONFIG_DRIVES) == Some(true);
-        let mut nodes = Vec::new();
-        for node in state.nodes() {
-            nodes.extend(
-                rewrite_secrets(node, seals_drives)
-                    .map(|body| (format!("node {}", node.label()), body)),
-            );
-            if !is_sealed(keys, &steps_of(node)) {
-                response.nodes_with_old_steps.push(node.label());
-            }
-        }
-        let mut targets = Vec::new();
-        for target in state.volume_targets().iter() {
-            if !secrets(&target.spec.properties).is_empty() {
-                let edit = Edit::Update {
-                    id: target.id,
-                    expected_version: Some(target.version),
-                    spec: Box::new(target.spec.clone()),
-                };
-                targets.push((
-                    format!("volume target {}", target.id),
-                    CommandBody::VolumeTarget(edit),
-                ));
-            }
-        }
-        for (rewrites, count) in
-            [(nodes, &mut response.node_count), (targets, &mut response.volume_target_count)]
-        {
+        let has_old_steps = |node: &&Node| !is_sealed(keys, &running_steps(node));
+        response.nodes_with_old_steps.extend(state.nodes().filter(has_old_steps).map(Node::label));
+        let mut template_count = 0;
+        let [nodes, targets, templates] = rewrites(&state, scope, self.seals_drives());
+        for (rewrites, count) in [
+            (nodes, &mut response.node_count),
+            (targets, &mut response.volume_target_count),
+            (templates, &mut template_count),
+        ] {
             for rewrites in rewrites.chunks(COMMITS_AT_ONCE) {
-                let results =
-                    join_all(rewrites.iter().map(|(_, body)| self.reseal(requester, keys, body)))
-                        .await;
-                for ((name, _), result) in rewrites.iter().zip(results) {
-                    match result {
-                        Ok(()) => *count += 1,
-                        Err(failure)
-                            if failure.invalid().is_some() || failure.rejection().is_some() =>
-                        {
-                            response.errors.push(format!("{name}: {failure}"))
-                        }
-                        Err(failure) => return Err(failure),
-                    }
+                let results = rewrites.iter().map(|(_, body)| self.reseal(actor, keys, body));
+                for ((name, _), result) in rewrites.iter().zip(join_all(results).await) {
+                    *count += u32::from(is_done(name, result, &mut response.errors)?);
                 }
             }
         }
-        self.reseal_drives(requester, keys, &state, &mut response.errors).await?;
+        let is_due = |request: &StoredRequest| {
+            scope == Scope::All || has_unsealed_request(request, self.seals_drives())
+        };
+        let holders = state.stored_requests().filter(|it| is_due(&it.1)).map(|it| it.0);
+        for holders in Vec::from_iter(holders).chunks(COMMITS_AT_ONCE) {
+            let results = join_all(holders.iter().map(|it| self.reseal_request(actor, keys, *it)));
+            for (holder, result) in holders.iter().zip(results.await) {
+                is_done(&name_of(&state, *holder), result, &mut response.errors)?;
+            }
+        }
         Ok(response)
     }
 
-    /// Reseals the sealed config drives, and seals the others if the site asks for that.
-    async fn reseal_drives(
+    /// Retries if the node has changed meanwhile, as it does when another of its requests is sealed.
+    async fn reseal_request(
         &self,
-        requester: &Requester,
-        keys: &KeyRing,
-        state: &State,
-        errors: &mut Vec<String>,
-    ) -> Result<(), ApiError> {
-        let seals_all = state.site().setting(SEAL_CONFIG_DRIVES) == Some(true);
-        let drives = state.config_drives().filter(|(_, it)| seals_all || it.has_sealed_parts());
-        let holders: Vec<_> = drives.map(|(holder, _)| holder).collect();
-        for holders in holders.chunks(COMMITS_AT_ONCE) {
-            let results =
-                join_all(holders.iter().map(|it| self.reseal_drive(requester, keys, *it)));
-            for (holder, result) in holders.iter().zip(results.await) {
-                match result {
-                    Err(failure)
-                        if failure.invalid().is_some() || failure.rejection().is_some() =>
-                    {
-                        errors.push(format!("{}: {failure}", name_of(state, *holder)));
-                    }
-                    other => other?,
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Retries if the node has changed meanwhile, as it does when another of its drives is sealed.
-    async fn reseal_drive(
-        &self,
-        requester: &Requester,
+        actor: &str,
         keys: &KeyRing,
         holder: DriveHolder,
     ) -> Result<(), ApiError> {
+        let node: Option<NodeId> =
+            if let DriveHolder::Node(id, _) = holder { Some(id) } else { None };
         let mut result = Ok(());
         for _ in 0..RESEAL_ATTEMPTS {
             let state = self.ledger.state();
-            let Some(stored) = state.config_drive(holder) else { return Ok(()) };
-            let mut drive = Box::new(stored.clone());
-            keys.seal_drive(&mut drive).map_err(|error| {
-                Invalid::new("config_drive", "", format!("cannot be sealed again: {error}"))
-            })?;
-            if *drive == *stored {
+            let Some(stored) = state.stored_request(holder) else { return Ok(()) };
+            let mut request = Box::new(stored.clone());
+            keys.seal_request(node, &mut request, self.seals_drives())?;
+            if *request == stored {
                 return Ok(());
             }
-            let node = if let DriveHolder::Node(id, _) = holder { state.node(id) } else { None };
-            let node_version = node.map_or(0, |it| it.version);
-            let body = CommandBody::ResealConfigDrive { holder, node_version, drive };
-            let command = Caller::once(requester.who.actor()).command(body);
-            result = self.commit(vec![command]).await.map(drop);
+            let node_version = node.and_then(|id| state.node(id)).map_or(0, |it| it.version);
+            let body = CommandBody::ResealRequest { holder, node_version, request };
+            result =
+                self.commit(vec![Caller::once(actor.to_owned()).command(body)]).await.map(drop);
             if !result.as_ref().is_err_and(|it| it.rejection().is_some()) {
                 break;
             }
@@ -143,21 +112,36 @@ impl Api {
 
     async fn reseal(
         &self,
-        requester: &Requester,
+        actor: &str,
         keys: &KeyRing,
         body: &CommandBody,
     ) -> Result<(), ApiError> {
         let mut sealed = body.clone();
         keys.seal(&mut sealed)?;
-        if self.setting(SEAL_CONFIG_DRIVES) == Some(true) {
+        if self.seals_drives() {
             seal_stored_drive(keys, &mut sealed)?;
         }
         if sealed != *body {
             let terms = Terms { keeps_labels: true, ..Terms::default() };
             let sealed = sealed.with_terms(terms);
-            self.commit(vec![Caller::once(requester.who.actor()).command(sealed)]).await?;
+            self.commit(vec![Caller::once(actor.to_owned()).command(sealed)]).await?;
         }
         Ok(())
+    }
+}
+
+/// Adds the refusal of one resource to `errors`. Any other failure ends the whole run.
+fn is_done(
+    name: &str,
+    result: Result<(), ApiError>,
+    errors: &mut Vec<String>,
+) -> Result<bool, ApiError> {
+    match result {
+        Err(failure) if failure.invalid().is_some() || failure.rejection().is_some() => {
+            errors.push(format!("{name}: {failure}"));
+            Ok(false)
+        }
+        other => other.map(|()| true),
     }
 }
 
@@ -175,35 +159,53 @@ fn is_sealed(keys: &KeyRing, body: &CommandBody) -> bool {
     keys.seal(&mut sealed).is_ok() && sealed == *body
 }
 
-/// The entries that hold a secret at any depth.
-fn secrets(map: &JsonMap) -> JsonMap {
-    let masked = mask::masked(map);
-    let mut secrets = map.clone();
-    secrets.retain(|key, value| !key.ends_with("_address") && masked.get(key) != Some(value));
-    secrets
+/// The commands that write the private values of nodes, volume targets and templates again.
+fn rewrites(state: &State, scope: Scope, seals_drives: bool) -> [Vec<(String, CommandBody)>; 3] {
+    let due = |map: &JsonMap| {
+        let is_due = |entry: &JsonMap| {
+            let is_sealed = || {
+                serde_json::json!(entry).to_string().contains(bessemer_wire::mask::SEALED_PREFIX)
+            };
+            is_partly_unsealed(entry)
+                || (seals_drives && has_unsealed_drive(entry))
+                || (scope == Scope::All && is_sealed())
+        };
+        let mut entries = map.clone();
+        entries.retain(|key, value| is_due(&JsonMap::from_iter([(key.clone(), value.clone())])));
+        entries
+    };
+    let nodes = state.nodes().filter_map(|node| {
+        let of_driver = due(&node.spec.driver_info).into_iter();
+        let of_instance = due(&node.spec.instance_info).into_iter();
+        let changes: Vec<_> = of_driver
+            .map(|(key, value)| FieldChange::DriverInfoKey(key, Some(value)))
+            .chain(of_instance.map(|(key, value)| FieldChange::InstanceInfoKey(key, Some(value))))
+            .collect();
+        let expected_version = Some(node.version);
+        (!changes.is_empty()).then(|| {
+            let body = CommandBody::UpdateNode { node: node.id, expected_version, changes };
+            (format!("node {}", node.label()), body)
+        })
+    });
+    let targets = state.volume_targets().iter().filter(|it| !due(&it.spec.properties).is_empty());
+    let targets = targets.map(|it| {
+        let spec = Box::new(it.spec.clone());
+        let edit = Edit::Update { id: it.id, expected_version: Some(it.version), spec };
+        (format!("volume target {}", it.id), CommandBody::VolumeTarget(edit))
+    });
+    let templates = state.templates().iter();
+    let templates = templates.filter(|it| it.spec.steps.iter().any(|it| !due(&it.args).is_empty()));
+    let templates = templates.map(|it| {
+        let (expected_version, spec) = (Some(it.version), Box::new(it.spec.clone()));
+        let body = CommandBody::UpdateTemplate { template: it.id, expected_version, spec };
+        (format!("template {}", it.spec.name), body)
+    });
+    [nodes.collect(), targets.collect(), templates.collect()]
 }
 
-fn rewrite_secrets(node: &Node, seals_drives: bool) -> Option<CommandBody> {
-    let of_driver = secrets(&node.spec.driver_info)
-        .into_iter()
-        .map(|(key, value)| FieldChange::DriverInfoKey(key, Some(value)));
-    let mut of_instance = secrets(&node.spec.instance_info);
-    let drive = node.spec.instance_info.get(mask::CONFIG_DRIVE).filter(|_| seals_drives);
-    of_instance.extend(drive.map(|it| (mask::CONFIG_DRIVE.to_owned(), it.clone())));
-    let of_instance =
-        of_instance.into_iter().map(|(key, value)| FieldChange::InstanceInfoKey(key, Some(value)));
-    let changes: Vec<_> = of_driver.chain(of_instance).collect();
-    (!changes.is_empty()).then_some(CommandBody::UpdateNode {
-        node: node.id,
-        expected_version: Some(node.version),
-        changes,
-    })
-}
-
-/// The steps that a rebuild or the running plan would read, as a command for [`is_sealed`].
-fn steps_of(node: &Node) -> CommandBody {
-    let deployed = node.deployment.iter().flat_map(|it| &it.spec.deploy_steps);
-    let running = node.current_step().into_iter().flat_map(|(plan, ..)| plan.plugin_steps());
-    let verb = ProvisionVerb::Service(deployed.chain(running).cloned().collect());
+/// The steps of the running plan, which cannot be sealed again, as a command for [`is_sealed`].
+fn running_steps(node: &Node) -> CommandBody {
+    let planned = node.current_step().into_iter().flat_map(|(plan, ..)| &plan.steps);
+    let verb = ProvisionVerb::Service(planned.filter_map(|it| it.step.asked()).cloned().collect());
     CommandBody::Provision { node: node.id, expected_version: None, verb }
 }

@@ -48,7 +48,8 @@ impl Api {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let clearance = Clearance::of(&requester.who);
         let look = |state: &State| {
-            find(state, &request.template, &request.kind).map(|it| clearance.template(it))
+            find(state, &request.template, &request.kind)
+                .map(|it| clearance.template(self.keys.as_ref(), it))
         };
         self.look(freshness, look).await?
     }
@@ -105,7 +106,8 @@ impl Api {
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let all = state.templates().after(after);
         let of_kind = all.filter(|it| kind.is_none_or(|kind| it.spec.kind == kind));
-        let templates = of_kind.map(|it| (it.id.as_uuid(), clearance.template(it)));
+        let templates =
+            of_kind.map(|it| (it.id.as_uuid(), clearance.template(self.keys.as_ref(), it)));
         let (templates, next_page_token, revision) =
             page::fill_at(&state, &request.page_token, templates, size);
         Ok(v1::ListTemplatesResponse { templates, next_page_token, revision })

@@ -30,6 +30,8 @@ pub(super) struct RequestContext {
     /// The base URL of links.
     pub(super) base: String,
     pub(super) who: Who,
+    /// The keys that open a node's URLs for the response.
+    pub(super) keys: Option<bessemer_secrets::KeyRing>,
     method: Method,
     path: String,
     request_id: Option<String>,
@@ -45,6 +47,7 @@ impl FromRequestParts<Arc<Rest>> for RequestContext {
             version: parts.extensions.get().copied().unwrap_or(Microversion::MIN),
             base: rest.base(text(&parts.headers, &HOST)),
             who: parts.extensions.get().cloned().unwrap_or(Who::Nobody),
+            keys: rest.api.keys.clone(),
             method: parts.method.clone(),
             path: parts
                 .extensions
@@ -160,6 +163,7 @@ mod tests {
             version: Microversion::MAX,
             base: "http://api:6385".to_owned(),
             who: Who::Unasked("x".to_owned()),
+            keys: None,
             method: Method::PUT,
             path: "/v1/nodes/n/states/power".to_owned(),
             request_id: request_id.map(str::to_owned),

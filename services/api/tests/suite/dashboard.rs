@@ -491,13 +491,13 @@ async fn bulk_action_leaves_allocated_nodes_out_unless_they_are_included() {
     let mut chosen = vec![("action", "deploy"), ("node", "m1"), ("node", "m2")];
     let asked = page("/selection", &chosen).await;
     assert!(asked.contains("Deploy 1 node?") && asked.contains("allocated: m1"), "{asked}");
-    chosen.push(("include_allocated", "true"));
+    chosen.push(("include_skipped", "true"));
     assert!(page("/selection", &chosen).await.contains("Deploy 2 nodes?"));
 
     let checksum = "0".repeat(64);
     let mut fields = vec![("nodes", "m1"), ("image", "http://h/a.raw"), ("checksum", &checksum)];
     assert!(page("/selection/deploy", &fields).await.contains("is allocated to"));
-    fields.push(("include_allocated", "true"));
+    fields.push(("include_skipped", "true"));
     page("/selection/deploy", &fields).await;
     assert_eq!(running.get("m1").await.status.unwrap().provision_state, "deploying");
     running.stop().await;

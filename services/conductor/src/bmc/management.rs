@@ -17,6 +17,8 @@ use crate::retry;
 
 const SHOW_TIMEOUT: Duration = Duration::from_secs(20);
 
+use bessemer_domain::model::secret::Private;
+
 /// A change of the indicator, a medium or a boot setting that has failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
@@ -103,7 +105,13 @@ async fn order(
             };
             bmc.set_indicator(indicator).await
         }
-        ManagementChange::VirtualMedia(image) => bmc.set_virtual_media(image.as_deref()).await,
+        ManagementChange::VirtualMedia(image) => {
+            let mut image = image.clone();
+            if let Some(url) = &mut image {
+                bessemer_secrets::open_text(gate.cluster.keys.as_ref(), Private::Url, url);
+            }
+            bmc.set_virtual_media(image.as_deref()).await
+        }
         ManagementChange::BootMode(mode) => bmc.set_boot_mode(*mode).await,
         ManagementChange::SecureBoot(enabled) => {
             bmc.change_firmware(FirmwareChange::SecureBoot(*enabled)).await

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use tonic::{Code, Status, Streaming};
 
+use super::opened::OpenedNodes;
 use super::{ANSWER_BYTES_MAX, Members, RETRY_PAUSE};
 use crate::metrics::Metrics;
 
@@ -40,6 +41,8 @@ pub(crate) struct Followers {
     /// Whether the last notice was dropped because the queue was full.
     pub(crate) has_missed: bool,
     pub(crate) metrics: Metrics,
+    /// The replica has the URLs and templates of its nodes as they were given.
+    opened: OpenedNodes,
 }
 
 /// Follows for ever. After a stream breaks, another member sends the share again.
@@ -125,21 +128,30 @@ impl Followers {
     /// Also returns the receiving ends of the work loop and of the publisher.
     pub(crate) fn new(
         follower: Follower,
-
         state: watch::Sender<State>,
         metrics: Metrics,
+        keys: Option<bessemer_secrets::KeyRing>,
     ) -> (Self, mpsc::Receiver<Vec<Touched>>, mpsc::Receiver<Notice>) {
         let (changes, for_work) = mpsc::channel(CHANGES_WAITING);
         let (notices, for_publisher) = mpsc::channel(CHANGES_WAITING);
         (
-            Self { follower, state, changes, notices, has_missed: false, metrics },
+            Self {
+                follower,
+                state,
+                changes,
+                notices,
+                has_missed: false,
+                metrics,
+                opened: OpenedNodes::new(keys),
+            },
             for_work,
             for_publisher,
         )
     }
 
     /// Replaces the replica's state. The publisher checks only the subjects that have changed.
-    async fn replace(&mut self, state: State) {
+    async fn replace(&mut self, mut state: State) {
+        self.opened.open_all(&mut state);
         let before = self.state.send_replace(state.clone());
         let is_behind = |subject: &Subject| {
             state.version_of(subject) != before.version_of(subject)
@@ -184,8 +196,12 @@ impl Followers {
             tip: Tip { revision: Revision(tip.revision), hash },
         };
         let mut applied = Ok(());
+        let subjects = events.iter().map(|event| &event.record.subject).chain(&forgotten);
+        let new = gained.into_iter().flat_map(State::nodes).map(|node| node.id);
         self.state.send_modify(|state| {
-            applied = state.advance(change, |state, record| self.metrics.note(state, record))
+            let closed = self.opened.close(state, subjects);
+            applied = state.advance(change, |state, record| self.metrics.note(state, record));
+            self.opened.open(state, closed.into_iter().chain(new));
         });
         if applied.is_err() {
             self.has_missed = true;
@@ -234,6 +250,7 @@ mod tests {
             changes,
             notices,
             has_missed: false,
+            opened: OpenedNodes::new(None),
             metrics: Metrics::new(&ConductorId::try_new("c").unwrap()),
         };
         let committed = || Notice::Committed(Vec::new());

@@ -6,6 +6,7 @@ mod follow;
 mod handle;
 mod lease;
 mod members;
+mod opened;
 mod propose;
 pub(crate) mod replica;
 

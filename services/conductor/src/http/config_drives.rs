@@ -117,7 +117,7 @@ pub(crate) fn config_drive_files(
         opened_drive(keys, deployment.spec.config_drive.as_ref()?).map_err(DriveError::from);
     let files = drive.and_then(|drive| files_of(&node.label(), deployment.id, &drive));
     Some(files.and_then(|mut files| {
-        if !report_urls.is_empty() && deployment.spec.boot_timeout_seconds.is_some() {
+        if !report_urls.is_empty() && node.asks_for_boot_report() {
             boot_report::add_to(&mut files, report_urls)?;
         }
         Ok(files)

@@ -21,6 +21,7 @@ use bessemer_proto::v1::{
     UpdateRelayMemberRequest,
 };
 use bessemer_runtime::chain;
+use bessemer_runtime::config::Reloaded;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use bessemer_runtime::trace::{self, Trace};
 use tonic::{Code, Request, Status};
@@ -96,7 +97,7 @@ pub(crate) struct ImageCaches {
     transport: Transport,
     caches: Mutex<Vec<Cache>>,
     /// The URL signing key, if signing is enabled.
-    key: Option<PermitKey>,
+    key: Option<Reloaded<PermitKey>>,
     http: OnceLock<reqwest::Result<reqwest::Client>>,
 }
 
@@ -142,7 +143,7 @@ impl ImageCaches {
     /// If a URL is invalid.
     pub(crate) fn new(
         urls: &[String],
-        key: Option<PermitKey>,
+        key: Option<Reloaded<PermitKey>>,
         transport: &Transport,
     ) -> Result<Self, InvalidUrl> {
         let caches = Self {
@@ -334,7 +335,7 @@ impl Images for ImageCaches {
     }
 
     fn urls_for(&self, deployment: CommandId, image: &Image) -> Vec<String> {
-        let Some(key) = &self.key else { return image.urls.clone() };
+        let Some(key) = &self.key.as_ref().map(Reloaded::get) else { return image.urls.clone() };
         let now = bessemer_runtime::clock::now()
             .duration_since(SystemTime::UNIX_EPOCH)
             .unwrap_or_default();

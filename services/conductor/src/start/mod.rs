@@ -20,6 +20,7 @@ use bessemer_domain::queries::share::Follower;
 use bessemer_hardware::fake::AgentRunner;
 use bessemer_hardware::redfish::Redfish;
 use bessemer_image::permit::PermitKey;
+use bessemer_runtime::config::Reloaded;
 use bessemer_runtime::proxy::{Proxy, ProxyChoice};
 use bessemer_runtime::site_files::SiteFiles;
 use bessemer_runtime::tls::Transport;
@@ -58,9 +59,10 @@ use crate::reconcile::perform::Workers;
 use crate::reconcile::{health_checks, work};
 use crate::{publish, steps};
 
-fn permit_key(config: &SignedUrlsConfig) -> Result<PermitKey, StartError> {
+fn permit_key(config: &SignedUrlsConfig) -> Result<Reloaded<PermitKey>, StartError> {
     let secret = bessemer_runtime::config::signing_key(&config.key_file)?;
     PermitKey::derive(&secret)
+        .map(|key| Reloaded::new(config.key_file.clone(), key, |it| PermitKey::derive(it).ok()))
         .map_err(|source| StartError::WeakSecret { path: config.key_file.clone(), source })
 }
 
@@ -228,12 +230,14 @@ fn assemble(
         replica: Replica::new(state),
         lease,
         proposer: Arc::new(proposals),
+        keys: keys.clone(),
     };
     let logs = Logs::new(saved_logs, cluster.replica.clone());
     handle.tasks.spawn(logs.clone().maintain(handle.stop.clone()));
     let directory = Directory::new(cluster.replica.clone(), Arc::clone(&members));
     let follower = Follower { conductor: id.clone(), publishes: config.nats.is_some() };
-    let (followers, changes, notices) = Followers::new(follower, state_sender, metrics.clone());
+    let (followers, changes, notices) =
+        Followers::new(follower, state_sender, metrics.clone(), keys.clone());
     handle.spawn(cluster::learn(Arc::clone(&members)));
     handle.spawn(cluster::follow(Arc::clone(&members), followers));
 
@@ -293,6 +297,7 @@ fn assemble(
         http_url: listeners.http_url(),
         bmc_url: listeners.bmc_url(),
         ramdisks,
+        ramdisk,
         keys: keys.clone(),
         transport: transport.clone(),
         proxy: proxy.clone(),

@@ -1,4 +1,4 @@
-//! Checks a deployment that follows a cleaning against what the cleaning's agent has found.
+//! Checks a deployment that follows an erasure against what the agent has found.
 
 use std::sync::Arc;
 
@@ -21,7 +21,9 @@ pub(super) async fn check(
 ) -> Result<(), Failure> {
     let mut node = Arc::unwrap_or_clone(node_of(context, job)?);
     node.inventory = Some(Box::new(inventory.clone()));
-    let Some(pending) = node.pending_deployment() else { return Ok(()) };
+    let starts_with_erasure = job.step == Step::Deploy && super::view::erases(&node);
+    let own = node.deployment.as_deref().filter(|_| starts_with_erasure);
+    let Some(pending) = node.pending_deployment().or(own) else { return Ok(()) };
     let spec = &pending.spec;
     node.check_deployment(spec).map_err(|invalid| invalid.under("deployment"))?;
     readiness::check_deployment(&node, Some(spec))?;

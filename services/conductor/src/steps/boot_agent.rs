@@ -141,6 +141,7 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
         *lasting = is_persistent;
     }
     let own_iso = own_iso(context, job, &node).await?;
+    record_token_rule(context, job, &node).await?;
     let stays_on = bmc(context, job)?.stays_on();
     // Only once the old agent has stopped: it would look up its node again, and bind the new one's
     // token.
@@ -219,6 +220,20 @@ async fn forget_agent(context: &Context, job: &Job) -> Result<(), Failure> {
         .map_err(|rejection| Failure::new(Reason::ClaimLost, rejection.to_string()))?;
     context.agents.end(job.node);
     Ok(())
+}
+
+/// Records whether the ISO of this boot has a token, which the agent's lookup then needs.
+async fn record_token_rule(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
+    let is_own = boots_own_iso(node, context.settings.ramdisks)
+        && !Part::of_agent(node).iter().any(|it| it.0 == Part::Iso);
+    let is_required = match context.settings.ramdisk.clone().filter(|_| is_own) {
+        Some(ramdisk) => {
+            let node = node.clone();
+            tokio::task::spawn_blocking(move || ramdisk.carries_token(&node)).await.unwrap_or(true)
+        }
+        None => false,
+    };
+    machine::record(context, job, vec![MachineFact::BootTokenRequired(is_required)]).await
 }
 
 /// The URL of the node's own deploy ISO, with its static network and a new boot token; `None` if it

@@ -26,14 +26,22 @@ pub(super) async fn prepared_disk(
     context: &Context,
     job: &Job,
 ) -> Result<Option<ImageBoot>, Failure> {
+    disk_of(&*node_of(context, job)?, prepared_boot(context, job).await?)
+}
+
+/// What the cache has found in the deployment's image, if that is prepared.
+pub(super) async fn prepared_boot(
+    context: &Context,
+    job: &Job,
+) -> Result<Option<v1::ImageBoot>, Failure> {
     let node = node_of(context, job)?;
     let Some(deployment) = node.deployment.as_ref().filter(|it| it.image.is_some()) else {
-        return disk_of(&node, None);
+        return Ok(None);
     };
     let request = prepare_request(context, &node, image_of(&deployment.spec)?)?;
     let image =
         job.retry(async || context.images.prepare(job.trace, &request, &|_| {}).await).await?;
-    disk_of(&node, image.boot)
+    Ok(image.boot)
 }
 
 /// Checks the deployment against what the agent found, before anything is written. Some BMCs accept

@@ -61,6 +61,8 @@ pub(crate) struct Settings {
     pub(crate) bmc_url: Option<String>,
     /// The deploy ramdisks for nodes that name none.
     pub(crate) ramdisks: Ramdisks,
+    /// The files of the deploy ramdisk that this conductor serves.
+    pub(crate) ramdisk: Option<crate::http::network_boot::DeployRamdisk>,
     pub(crate) keys: Option<KeyRing>,
     pub(crate) transport: Transport,
     pub(crate) proxy: ProxyChoice,

@@ -45,6 +45,7 @@ pub(super) async fn devices(
         minimum_level: policy.minimum_level.map_or("", Level::as_str).to_owned(),
         skip_read_only: policy.skip_read_only,
         ignored_controllers: policy.ignored_controllers,
+        clears_tpm: read(context, job, bessemer_domain::State::erasure_changes_tenant)?,
         reports_failures: true,
     };
     let (report, mut erasure) =
@@ -58,8 +59,14 @@ pub(super) async fn devices(
     {
         *medium = medium.clone().with(Outcome::Failed, "its technique is below the minimum level");
     }
+    let is_detailed = erasure.is_detailed();
     Box::pin(conclude(context, job, erasure, Reason::EraseIncomplete)).await?;
-    check_arrays(&node, &report)?;
+    if is_detailed {
+        check_arrays(&node, &report)?;
+    }
+    if !report.tpm.is_empty() {
+        read_back::note(context, job, report.tpm).await?;
+    }
     let erased = report.erased.into_iter().map(|it| ErasedDevice {
         device: it.device,
         serial: it.serial,
@@ -194,7 +201,7 @@ async fn perform(
     let mut erasure = Erasure::default();
     erasure.tool.clone_from(&report.tool);
     erasure.media = report.media.iter().cloned().map(medium_from_proto).collect();
-    if !is_detailed(&report) {
+    if !erasure.is_detailed() {
         let cause = "the agent reports no result for each disk";
         let node = node_of(context, job)?;
         let policy = DiskPolicy::of(&node.spec)?;
@@ -211,15 +218,10 @@ async fn perform(
     Ok((report, erasure))
 }
 
-/// False for ironic-python-agent, and for the agents of earlier releases, which name no tool.
-fn is_detailed(report: &EraseReport) -> bool {
-    report.tool.starts_with("bessemer-agent")
-}
-
 /// The agent creates arrays again after it has erased their disks, unless a reboot came between.
 fn check_arrays(node: &Node, report: &EraseReport) -> Result<(), Failure> {
     let expected = node.raid.iter().filter(|array| array.device.starts_with("/dev/md"));
-    if !is_detailed(report) || report.arrays.len() >= expected.count() {
+    if report.arrays.len() >= expected.count() {
         return Ok(());
     }
     let message = "the disks are erased, but a software array was not restored; clean the node \

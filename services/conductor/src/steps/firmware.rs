@@ -35,6 +35,7 @@ pub(super) async fn run(
     step: &RequestedStep,
     resume: bool,
 ) -> Result<StepResult, Failure> {
+    let step = &super::plugin::opened(context, &*super::context::node_of(context, job)?, step)?;
     let asked = FirmwareStep::read(step)
         .map_err(|it| Failure::new(Reason::StepArguments, it.to_string()))?;
     let bmc = bmc(context, job)?;

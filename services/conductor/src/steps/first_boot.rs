@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
+use bessemer_domain::model::Topic;
 use bessemer_domain::model::kexec::KexecPhase;
-use bessemer_domain::model::node::{DeploymentSpec, Node, Step, StepResult};
+use bessemer_domain::model::node::{DeploymentSpec, HardwareType, Node, Step, StepResult};
+use bessemer_proto::v1;
 use bessemer_wire::boot_report;
 use tokio::time::sleep;
 
-use super::context::{Context, deploy_plan, try_bmc};
+use super::context::{Context, deploy_plan, node_of, try_bmc};
 use super::job::{Failure, Job};
-use super::{boot_wait, checkpoint, machine};
+use super::{boot_check, boot_wait, checkpoint, config_drive, machine, read_back, survey};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -21,26 +23,74 @@ const GRACE: Duration = Duration::from_secs(180);
 /// Refuses a plan whose system could not report in. That needs plain HTTP, because it does not
 /// trust the cluster's CA.
 pub(super) async fn check(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
-    let waits = deploy_plan(node)
-        .iter()
-        .flat_map(|plan| &plan.steps)
-        .any(|it| matches!(it.step, Step::WaitForBoot(_)));
-    if waits && !context.settings.http_url.as_ref().is_some_and(|url| url.starts_with("http://")) {
+    if is_required(node)
+        && !context.settings.http_url.as_ref().is_some_and(|url| url.starts_with("http://"))
+    {
         let message = format!(
             "the deployed system cannot report in: conductor {} has no [http] that serves plain HTTP",
             context.cluster.own.id
         );
         return Err(Failure::new(Reason::NotServed, message));
     }
-    if waits
-        && let Some(cause) = node.deployment.as_ref().and_then(|it| boot_report::obstacle(&it.spec))
-        && machine::observe(context, job).await?.is_some_and(|info| info.is_os_running.is_none())
+    check_report(context, job, node, None).await
+}
+
+/// Makes the checks that need the prepared image, before it is written.
+pub(super) async fn check_image(
+    context: &Context,
+    job: &Job,
+    node: &Node,
+    image: Option<&v1::ImageBoot>,
+) -> Result<(), Failure> {
+    if !boot_report::lacks_cloud_init(image) || deploy_plan(node).is_none() {
+        return Ok(());
+    }
+    let spec = node.deployment.as_ref().map(|it| &it.spec);
+    if let Some(message) = spec.and_then(|it| boot_report::unread_drive(it, image)) {
+        survey::warn(context, job, Topic::FirstBoot, Some(message.to_owned())).await?;
+    }
+    check_report(context, job, node, image).await
+}
+
+/// Whether the deployment fails without a boot report. A canary only stops its rollout.
+fn is_required(node: &Node) -> bool {
+    let mut steps = deploy_plan(node).into_iter().flat_map(|plan| plan.steps);
+    steps.any(|it| matches!(it.step, Step::WaitForBoot(_))) && !node.is_canary()
+}
+
+async fn check_report(
+    context: &Context,
+    job: &Job,
+    node: &Node,
+    image: Option<&v1::ImageBoot>,
+) -> Result<(), Failure> {
+    if is_required(node)
+        && let Some(cause) = silence(context, job, node, image).await?
     {
-        let message =
-            format!("the BMC shows no boot progress, and the system cannot report in: {cause}");
-        return Err(Failure::new(Reason::NoBootReport, message));
+        return Err(Failure::new(Reason::NoBootReport, cause));
     }
     Ok(())
+}
+
+/// The reason why neither the system nor its BMC will report the boot, if that is known.
+async fn silence(
+    context: &Context,
+    job: &Job,
+    node: &Node,
+    image: Option<&v1::ImageBoot>,
+) -> Result<Option<String>, Failure> {
+    let spec = node.deployment.as_ref().map(|it| &it.spec);
+    let Some(cause) = spec.and_then(|it| boot_report::obstacle(it, image)) else { return Ok(None) };
+    let is_silent = match machine::observe(context, job).await? {
+        Some(info) => info.is_os_running.is_none(),
+        None => {
+            !node.spec.hardware_type().is_some_and(HardwareType::is_redfish)
+                && !machine::is_simulated(node)
+        }
+    };
+    Ok(is_silent.then(|| {
+        format!("the BMC shows no boot progress, and the system cannot report in: {cause}")
+    }))
 }
 
 pub(super) async fn wait(
@@ -48,6 +98,21 @@ pub(super) async fn wait(
     job: &Job,
     timeout_seconds: u32,
 ) -> Result<StepResult, Failure> {
+    let node = config_drive::opened(context, &*node_of(context, job)?)?;
+    if node.is_canary() {
+        if machine::is_simulated(&node) {
+            return Ok(StepResult::Done);
+        }
+        // `--wait-for-boot` would be refused for this request, so the canary has no wait.
+        if let Some(cause) = silence(context, job, &node, None).await? {
+            read_back::not_verified(context, job, &cause).await?;
+            return Ok(StepResult::Done);
+        }
+        let image = boot_check::prepared_boot(context, job).await?;
+        if let Some(cause) = silence(context, job, &node, image.as_ref()).await? {
+            return Err(Failure::new(Reason::NoBootReport, cause));
+        }
+    }
     job.explain_timeout("the system has not booted, has no network route to the conductor, or has no cloud-init; check its console".to_owned());
     if timeout_seconds == DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS {
         boot_wait::allow_boot(context, job, boot_wait::MARGIN).await?;

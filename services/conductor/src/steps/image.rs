@@ -30,7 +30,8 @@ use super::image_request::{image_of, prepare_request, source_access};
 use super::job::{AttemptError, Failure, Job};
 use super::relay::{self, Relay};
 use super::{
-    agent_task, boot_agent, boot_check, boot_mode, config_drive, python_agent, standby, survey,
+    agent_task, boot_agent, boot_check, boot_mode, config_drive, first_boot, python_agent, standby,
+    survey,
 };
 use crate::images::PrepareError;
 
@@ -66,6 +67,7 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     // Another cache may have computed the digest already.
     let known = node.deployment.as_ref().and_then(|it| it.image.clone());
     let resolved = known.filter(|it| found.lacks_digest() && it.id == found.id).unwrap_or(found);
+    Box::pin(first_boot::check_image(context, job, &node, image.boot.as_ref())).await?;
     let boot = image.boot.map(image_boot_from_proto);
     readiness::image::check_for(
         &node,

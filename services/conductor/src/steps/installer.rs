@@ -11,6 +11,7 @@ use bessemer_domain::model::node::{
     KS_TEMPLATE_BYTES_MAX, KsTemplate, PowerState, StepResult, names_image_file,
 };
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::secret::Private;
 use bessemer_domain::queries::disks::installer_disk;
 use bessemer_process::{Cut, Process};
 use bessemer_proto::v1::Progress;
@@ -66,6 +67,10 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     }
     if let Some(disk) = disk {
         observe(context, job, Observation::RootDisk(disk)).await?;
+    }
+    let keys = context.settings.keys.as_ref();
+    if let Some(error) = keys.and_then(|it| it.seal_text(Private::Kickstart, &mut template)) {
+        return Err(invalid(format!("the kickstart's template cannot be sealed: {error}")));
     }
     Ok(StepResult::Kickstart(template))
 }

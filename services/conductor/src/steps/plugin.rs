@@ -109,7 +109,11 @@ pub(super) async fn run(
 }
 
 /// The step with its secrets unsealed. They are sent to the agent and never stored.
-fn opened(context: &Context, node: &Node, step: &RequestedStep) -> Result<RequestedStep, Failure> {
+pub(super) fn opened(
+    context: &Context,
+    node: &Node,
+    step: &RequestedStep,
+) -> Result<RequestedStep, Failure> {
     opened_step(context.settings.keys.as_ref(), node.id, step)
         .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))
 }

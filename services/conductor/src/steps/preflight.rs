@@ -38,6 +38,16 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
     let Some(node) = node_if(context, job, is_first) else {
         return Ok(());
     };
+    if node.has_sealed_texts() && node.plan.as_ref().is_some_and(|it| it.kind != PlanKind::Undeploy)
+    {
+        // The replica has tried the keys already, so this only finds the message.
+        let mut error = None;
+        let keys = context.settings.keys.as_ref();
+        Node::clone(&node).change_private(&mut |kind, text| {
+            error = error.take().or_else(|| bessemer_secrets::open_text(keys, kind, text))
+        });
+        error.map_or(Ok(()), |it| Err(Failure::new(Reason::SecretNotOpened, it.to_string())))?;
+    }
     draw_url_secrets(context, job, &node).await?;
     if check_plan(context, job).is_err() && !machine::is_simulated(&node) {
         // The BMC may know a system UUID by which a node without ports can be identified.
@@ -71,7 +81,7 @@ async fn draw_url_secrets(context: &Context, job: &Job, node: &Node) -> Result<(
     let deployment = node.deployment.as_deref().filter(|it| {
         [PlanKind::Deploy, PlanKind::Adopt].contains(&plan.kind)
             && (it.spec.deploy_interface == DeployInterface::Ramdisk
-                || it.spec.boot_timeout_seconds.is_some()
+                || node.asks_for_boot_report()
                 || may_kexec)
     });
     let of_agent = (plan.uses_agent() && !Part::of_agent(node).is_empty()).then_some(None);

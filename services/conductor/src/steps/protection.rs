@@ -1,10 +1,12 @@
 //! Resolves the node's disk policy for a task of the agent, or for a change of controller volumes.
 
 use bessemer_domain::model::disks::Hints;
-use bessemer_domain::model::node::{DiskPolicy, Node, RaidLayout};
+use bessemer_domain::model::node::{DiskPolicy, Node, RaidLayout, Step};
 use bessemer_domain::model::survey::identity::stable_hints;
 use bessemer_domain::model::survey::protection::{for_devices, has_unmatched_id, is_unmatched};
-use bessemer_domain::model::survey::{DiskRules, Fate, Location, RootRequest, Shortfall, Survey};
+use bessemer_domain::model::survey::{
+    DiskRules, Fate, Location, RootRequest, Shortfall, Survey, near_miss,
+};
 use bessemer_domain::queries::disks;
 use bessemer_domain::{Reason, State};
 use bessemer_hardware::WantedVolume;
@@ -97,13 +99,21 @@ pub(super) async fn for_agent(
         is_chosen && disks::work(state, node).others == Fate::Kept
     })?;
     if writes_only_root && session.kind.is_own() {
-        rules.policy.skip.retain(|it| !is_unmatched(it, &seen));
+        let is_idle =
+            |it: &Hints| is_unmatched(it, &seen) || !near_miss::resembled(it, &seen).is_empty();
+        rules.policy.skip.retain(|it| !is_idle(it));
         rules.required_volumes.clear();
     } else if let Some(doubt) = resolved.doubt {
         return Err(doubt.into());
     }
+    if job.step == Step::EraseDevices && session.kind.is_own() {
+        let spared = read(context, job, disks::work)?.spared(&seen);
+        let listing = seen.plain_disks();
+        rules.policy.skip.extend(spared.iter().map(|it| stable_hints(&it.disk, &listing)));
+    }
     if !session.kind.is_own() {
         check_other_agent(&given.policy, &rules.policy)?;
+        near_miss::check(&rules.policy, &seen).map_or(Ok(()), Err)?;
         let unmatched = rules.policy.skip.iter().find(|it| is_unmatched(it, &seen));
         if let Some(entry) = unmatched.filter(|_| !seen.disks.is_empty()) {
             let message = format!(
@@ -119,7 +129,8 @@ pub(super) async fn for_agent(
         // The hints for a chosen disk may also describe one that it has replaced.
         let is_chosen = state.root_disk(node).is_some();
         root.earlier = if is_chosen { seen.plain_disks() } else { state.known_disks(node) };
-        policy_to_proto(rules, &root, state.previewed_disks(node.id))
+        let left = state.left_disk(node).filter(|it| state.root_disk(node).as_ref() != Some(it));
+        policy_to_proto(rules, &root, left.as_ref(), state.previewed_disks(node.id))
     })
 }
 

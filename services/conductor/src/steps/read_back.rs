@@ -56,7 +56,11 @@ pub(super) async fn note(context: &Context, job: &Job, note: String) -> Result<(
     observe(
         context,
         job,
-        Observation::StepNote { plan: job.plan, index: job.index, note: masked(&note) },
+        Observation::StepNote {
+            plan: job.plan,
+            index: job.index,
+            note: bessemer_wire::redact::text(&masked(&note)),
+        },
     )
     .await
 }

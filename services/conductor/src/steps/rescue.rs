@@ -20,6 +20,9 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
             format!("node {} has no rescue password", job.node),
         )
     })?;
+    let password_hash =
+        bessemer_secrets::opened_whole(context.settings.keys.as_ref(), &password_hash)
+            .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))?;
     let task = Task::Rescue(RescueTask { password_hash, network_changes });
     match agent_task::perform(context, job, resume, task).await? {
         Some(TaskResult::Rescue(report)) if report.message.is_empty() => Ok(StepResult::Done),

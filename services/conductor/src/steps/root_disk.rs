@@ -111,7 +111,7 @@ pub(super) async fn exact_hints(
         return Ok(request.hints);
     }
     let rules = protection::rules(context, job, session, &mut survey).await?;
-    let others = if job.step == Step::PrepareCleaning { others } else { Fate::Kept };
+    let others = if job.step.boots_agent() { others } else { Fate::Kept };
     let planned = plan(&survey, &rules, &Work::new(Some(request.clone()), others)).approved()?;
     let listing = survey.plain_disks();
     let Some(disk) = planned.root.map(|it| &listing[it]) else { return Ok(request.hints) };

@@ -65,7 +65,11 @@ async fn run_and_report(context: &Context, job: &Job) {
     finish(context, job, last).await;
 }
 
-async fn finish(context: &Context, job: &Job, last: StepReport) {
+async fn finish(context: &Context, job: &Job, mut last: StepReport) {
+    // The history would keep the login or the signature of a URL in the clear.
+    if let StepReport::Failed { message, .. } = &mut last {
+        *message = bessemer_wire::redact::text(message);
+    }
     match &last {
         StepReport::Failed { reason, message } => {
             let text = format!("{}: failed with {reason}: {message}", job.step);

@@ -1,13 +1,13 @@
 //! Records what the agent has found on the machine, and compares it with what was expected.
 
-use bessemer_domain::State;
 use bessemer_domain::model::Topic;
-use bessemer_domain::model::node::{Inventory, Step};
+use bessemer_domain::model::node::{Inventory, Node, Step};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::{
     DiskRules, Fate, KnownDisks, Source, Survey, SurveyedDisk, Work, plan, uncleaned,
 };
 use bessemer_domain::queries::disks;
+use bessemer_domain::{Reason, State};
 
 use super::context::{Context, node_of, observe, read};
 use super::job::{Failure, Job};
@@ -88,9 +88,33 @@ pub(super) async fn before_power_off(
     }
     let mut survey = view::refresh(context, job, &session, None).await?.survey;
     match protection::rules(context, job, &session, &mut survey).await {
-        Ok(rules) if view::erases(&node) => warn_of_uncleaned(context, job, &survey, &rules).await,
+        Ok(rules) if view::erases(&node) => {
+            warn_of_uncleaned(context, job, &survey, &rules).await?;
+            read(context, job, |state, node| check_late_disks(state, node, &survey, &rules))?
+        }
         Ok(_) | Err(_) => Ok(()),
     }
+}
+
+/// Fails a cleaning that has missed a disk with contents, because that appeared too late.
+fn check_late_disks(
+    state: &State,
+    node: &Node,
+    survey: &Survey,
+    rules: &DiskRules,
+) -> Result<(), Failure> {
+    let last = state.last_erasure(node.id).map(|it| &it.report.erasure);
+    let Some(erasure) = last.filter(|it| it.is_detailed()) else { return Ok(()) };
+    let cleaning = plan(survey, rules, &Work::new(None, Fate::Erased));
+    let is_unlisted =
+        |it: &&SurveyedDisk| erasure.media.iter().all(|known| known.device != it.disk.name);
+    let mut late = uncleaned(survey, &cleaning, &erasure.media).into_iter().filter(is_unlisted);
+    let Some(SurveyedDisk { disk, .. }) = late.find(|it| it.has_structure()) else { return Ok(()) };
+    let message = format!(
+        "disk {disk} has appeared after the erasure, and has contents; clean the node again. For a \
+         disk that is slow to appear, raise properties.disk_wait_seconds"
+    );
+    Err(Failure::new(Reason::DisksChanged, message))
 }
 
 /// While this warning stands, `abort` does not return to the system.
@@ -118,7 +142,7 @@ async fn warn_of_uncleaned(
     rules: &DiskRules,
 ) -> Result<(), Failure> {
     let last = read(context, job, |state, node| state.last_erasure(node.id).cloned())?;
-    let Some(last) = last.filter(|it| it.report.erasure.tool.starts_with("bessemer-agent")) else {
+    let Some(last) = last.filter(|it| it.report.erasure.is_detailed()) else {
         return Ok(());
     };
     let cleaning = plan(survey, rules, &Work::new(None, Fate::Erased));

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use bessemer_domain::model::node::{PlanKind, PowerState, StepResult};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::survey::{Source, Survey};
+use bessemer_domain::queries::disks::last_survey;
 use tokio::time::{Instant, timeout_at};
 
-use super::context::{Context, bmc, node_of};
+use super::context::{Context, bmc, node_of, observe, read};
 use super::job::{Failure, Job};
-use super::{deadline, firmware, machine, standby};
+use super::{bmc_media, deadline, firmware, machine, standby};
 
 /// The time that is kept free to report the end of a step.
 const REPORT_MARGIN: Duration = Duration::from_secs(10);
@@ -25,6 +28,9 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
         return Ok(StepResult::Power(power));
     }
     machine::observe(context, job).await?;
+    if node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Adopt) {
+        Box::pin(record_drives(context, job)).await?;
+    }
     let mut firmware = None;
     if node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Verify) {
         // The step succeeds without these, so they get only the time that it can spare.
@@ -37,4 +43,22 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
     }
     Ok(firmware
         .map_or(StepResult::Power(power), |firmware| StepResult::Firmware { firmware, power }))
+}
+
+/// Records the BMC's drives at an adoption, unless the disks are known. A later survey then shows
+/// whether one has left with the system. The step succeeds without them.
+async fn record_drives(context: &Context, job: &Job) -> Result<(), Failure> {
+    if !read(context, job, |state, node| last_survey(state, node).disks.is_empty())? {
+        return Ok(());
+    }
+    let deadline = Instant::now() + job.deadline.left().saturating_sub(REPORT_MARGIN);
+    let Ok(Ok(listed)) = timeout_at(deadline, bmc_media::try_listing(context, job)).await else {
+        return Ok(());
+    };
+    if listed.is_empty() {
+        return Ok(());
+    }
+    let survey = Survey { source: Source::Bmc, listed, ..Survey::default() };
+    observe(context, job, Observation::Surveyed { survey, missing: Vec::new(), fates: Vec::new() })
+        .await
 }

@@ -39,6 +39,12 @@ pub fn key_lines(text: &str) -> impl Iterator<Item = (&str, &str)> {
     lines.filter_map(|line| Some((line.split_whitespace().next()?, line)))
 }
 
+/// The token with which the first admin signs in.
+pub(crate) fn first_token(random: [u8; 32]) -> NewToken {
+    let admin = Identity { role: Role::Admin, name: "admin".to_owned(), project: None };
+    NewToken::issue(&admin, None, random).expect("an admin can have a token")
+}
+
 fn is_empty_key(name: &str, text: &str) -> bool {
     KEY_FILES.contains(&name) && text.trim().is_empty()
 }
@@ -58,9 +64,7 @@ pub(crate) fn check_key_files(files: &Snapshot) -> Result<(), Error> {
 impl Secrets {
     pub fn generate(host: IpAddr) -> Result<Self, Error> {
         let authority = Authority::for_site()?;
-        let admin = Identity { role: Role::Admin, name: "admin".to_owned(), project: None };
-        let token = NewToken::issue(&admin, None, bessemer_random::bytes())
-            .expect("an admin can have a token");
+        let token = first_token(bessemer_random::bytes());
         let key = bessemer_secrets::generate_key();
         Ok(Self {
             version: VERSION,

@@ -1,12 +1,14 @@
 //! The changes of a host's files in each phase of a rotation.
 
+use bessemer_access::token_hash;
 use bessemer_domain::model::site::{Credential, Phase, Rotation, Site};
 use bessemer_runtime::site_files;
+use ring::hmac;
 
 use super::Action;
 use crate::Error;
 use crate::files::record::from_json;
-use crate::files::secrets::key_lines;
+use crate::files::secrets::{first_token, key_lines};
 use crate::files::{Access, Snapshot};
 use crate::pki::{Authority, CA_FILE, CA_KEY_FILE, Certificate};
 
@@ -66,6 +68,7 @@ pub(super) fn authority(files: &Snapshot, phase: Phase, value: &str) -> Result<V
     let trust = |kept: String| Action::write(CA_FILE, certificate.clone() + &kept, Access::Public);
     let mut actions = vec![trust(others().map(|it| it.pem).collect())];
     if phase > Phase::Staged {
+        actions.extend(companions(files, &key)?);
         actions.push(Action::write(CA_KEY_FILE, key, Access::Secret));
         actions.push(Action::RenewCertificates);
     }
@@ -73,6 +76,26 @@ pub(super) fn authority(files: &Snapshot, phase: Phase, value: &str) -> Result<V
         // Authorities that the operator has added stay.
         let added = others().filter(|it| !Authority::is_own_kind(&it.subject));
         actions.push(trust(added.map(|it| it.pem).collect()));
+    }
+    Ok(actions)
+}
+
+/// Replaces the URL key and the first token, which leak with the authority in `join.json`. Each
+/// host derives the same values from the authority's new key.
+fn companions(files: &Snapshot, authority_key: &str) -> Result<Vec<Action>, Error> {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, authority_key.as_bytes());
+    let derive = |purpose: &str| hmac::sign(&key, purpose.as_bytes());
+    let url_key = format!("{}\n", hex::encode(derive("url-key")));
+    let mut actions = vec![Action::write("url-key", url_key, Access::Services)];
+    // The operator may have changed the token's role, or removed its line.
+    let old = token_hash(files.text("dashboard-token")?.trim());
+    let tokens = files.text("tokens")?;
+    let random = derive("first token").as_ref().try_into().expect("SHA-256 has 32 bytes");
+    let new = first_token(random).token;
+    if tokens.contains(&old) || tokens.contains(&token_hash(&new)) {
+        let tokens = tokens.replace(&old, &token_hash(&new));
+        actions.push(Action::write("tokens", tokens, Access::Services));
+        actions.push(Action::write("dashboard-token", format!("{new}\n"), Access::Secret));
     }
     Ok(actions)
 }

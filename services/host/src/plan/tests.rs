@@ -177,6 +177,30 @@ fn rotation_trusts_the_new_authority_before_it_signs_with_it() {
 }
 
 #[test]
+fn rotation_gives_every_host_the_same_new_url_key_and_first_token() {
+    let new = Authority::for_site().unwrap();
+    let value = to_json(&(new.certificate_pem(), new.key_pem()));
+    let leaked = crate::files::secrets::first_token([1; 32]);
+    let rotated = |phases: &[Phase]| {
+        let mut files = with_authority(&Authority::for_site().unwrap());
+        files.set("url-key", "leaked\n");
+        files.set("tokens", &format!("# ours\n{}\n", leaked.line));
+        files.set("dashboard-token", &format!("{}\n", leaked.token));
+        for phase in phases {
+            let actions = rotation::authority(&files, *phase, &value).unwrap();
+            apply(&mut files, actions);
+        }
+        ["url-key", "tokens", "dashboard-token"].map(|it| files.text(it).unwrap().to_owned())
+    };
+    let [url_key, tokens, token] = rotated(&[Phase::Staged, Phase::Active, Phase::Complete]);
+    assert_eq!(url_key.len(), 65);
+    assert_ne!(token.trim(), leaked.token);
+    let digest = bessemer_access::token_hash(token.trim());
+    assert_eq!(tokens, format!("# ours\nadmin admin sha256:{digest}\n"));
+    assert_eq!(rotated(&[Phase::Complete]), [url_key, tokens, token]);
+}
+
+#[test]
 fn move_replaces_whole_addresses_once() {
     let pairs = [("10.0.0.1", "10.0.0.2"), ("10.0.0.2", "fd00::2")];
     let addresses = pairs.map(|(old, new)| (old.parse().unwrap(), new.parse().unwrap())).into();

@@ -69,6 +69,9 @@ pub(crate) struct Entry {
     /// Exempt from eviction.
     #[serde(default)]
     pub(crate) pinned: bool,
+    /// Whether a node runs it, as the leader has last said.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_deployed: bool,
     /// Its source was fetched with a caller's login, which is not kept.
     #[serde(default)]
     pub(crate) needs_pull_secret: bool,

@@ -375,6 +375,17 @@ impl Catalogue {
         Ok(())
     }
 
+    /// Records which images nodes run, so that a restart without a leader expires none of them.
+    pub(crate) fn set_deployed(&self, ids: &BTreeSet<&str>) -> io::Result<()> {
+        for (key, Kept { entry, .. }) in self.lock().iter_mut() {
+            if entry.is_deployed != ids.contains(&*entry.id) {
+                entry.is_deployed = !entry.is_deployed;
+                self.write(key, entry)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Completes the entries of an image that wait for this digest.
     pub(crate) fn set_digest(&self, id: ManifestDigest, digest: Digest) -> io::Result<()> {
         for (key, Kept { entry, .. }) in self.lock().iter_mut().filter(|(_, kept)| kept.id == id) {
@@ -454,6 +465,7 @@ fn usage(all: &BTreeMap<Key, Kept>) -> Vec<Usage> {
             idle,
             stored_bytes: entry.stored_bytes(),
             pinned: false,
+            is_deployed: false,
             project: entry.project.clone(),
             is_read: false,
             is_verbatim: entry.spec.disk_format == VERBATIM,
@@ -462,6 +474,7 @@ fn usage(all: &BTreeMap<Key, Kept>) -> Vec<Usage> {
         image.is_read |= Arc::strong_count(readers) > 1;
         image.idle = image.idle.min(idle);
         image.pinned |= entry.pinned;
+        image.is_deployed |= entry.is_deployed;
     }
     images.into_values().collect()
 }

@@ -12,16 +12,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bessemer_image::boot::has_cloud_init;
 use bessemer_image::digest::Algorithm;
 use bessemer_image::disk::{Disk, DiskError};
+use bessemer_image::file_system::SharedImage;
 use bessemer_image::format::{self, DiskFormat, PROBE_BYTES};
 use bessemer_image::pack::RawSource;
 
 use super::confine::{DecoderError, bound_cpu_time, confine};
 use super::growing::GrowingFile;
 use super::job::{self, DecoderMessage, Failure, Growth, Job};
-use super::repair::{Pack, Repaired};
+use super::repair::{Pack, Repaired, read_manifest};
 use super::{Work, process};
+use crate::boot::RawImage;
 use crate::durable;
 use crate::error::PrepareError;
 use crate::prepare::{Output, Packed, Packing};
@@ -114,12 +117,15 @@ enum Target {
     Output { output: Output, given: Option<Algorithm> },
     /// Damaged frames of a pack.
     Pack { pack: Pack, format: DiskFormat },
+    /// Facts about the image whose pack is the source.
+    Facts(SharedImage),
 }
 
 impl<'a> Decoding<'a> {
     fn open(job: &'a Job, parent: &'a ParentChannel) -> Result<Self, PrepareError> {
         let source = std::io::stdin().as_fd().try_clone_to_owned();
         let source = source.map_err(|error| unreadable(job, &error))?;
+        let source = Arc::new(GrowingFile::new(File::from(source), None));
         let target = match &job.work {
             Work::Convert { pack, reserved_bytes, manifest, given } => {
                 let output = Output::create(pack, *reserved_bytes, manifest)?;
@@ -128,8 +134,12 @@ impl<'a> Decoding<'a> {
             Work::Repair { pack, manifest, format } => {
                 Target::Pack { pack: Pack::open(pack, manifest)?, format: *format }
             }
+            Work::Examine { manifest } => {
+                let image =
+                    read_manifest(manifest).and_then(|it| RawImage::new(it, Arc::clone(&source)));
+                Target::Facts(Arc::new(image.map_err(|error| unreadable(job, &error))?))
+            }
         };
-        let source = Arc::new(GrowingFile::new(File::from(source), None));
         Ok(Self { job, source, expanded: expanded_file(job)?, target, parent })
     }
 
@@ -147,6 +157,9 @@ impl<'a> Decoding<'a> {
                     raw_algorithm: packed.raw_digest.algorithm(),
                     raw_digest: packed.raw_digest.value(),
                 })
+            }
+            Target::Facts(image) => {
+                Ok(DecoderMessage::Examined { cloud_init: has_cloud_init(image) })
             }
             Target::Pack { pack, format } => {
                 let repaired = match wrapper {

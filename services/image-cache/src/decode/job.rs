@@ -45,6 +45,8 @@ pub(crate) enum Work {
     },
     /// Re-encode a pack's damaged frames.
     Repair { pack: PathBuf, manifest: PathBuf, format: DiskFormat },
+    /// Read the file systems of the image whose pack is the source.
+    Examine { manifest: PathBuf },
 }
 
 /// The source's available length. Sent on every change.
@@ -88,6 +90,9 @@ pub(super) enum DecoderMessage {
     /// A chunk of the source no longer matches the pack.
     Different {
         index: u64,
+    },
+    Examined {
+        cloud_init: Option<bool>,
     },
     Failed(Failure),
 }

@@ -3,8 +3,8 @@
 //!
 //! The decoder is this program under another name ([`is_decoder`]). It inherits the open source,
 //! opens its outputs and enters a sandbox ([`confine`]) before it reads any data. The cache sends
-//! the source's available length, and the decoder sends its progress and result ([`job`]). Raw
-//! images need no decoder.
+//! the source's available length, and the decoder sends its progress and result ([`job`]). A raw
+//! image needs a decoder only for its file systems, which are read once it is packed.
 
 mod child;
 mod confine;

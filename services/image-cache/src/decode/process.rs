@@ -38,6 +38,7 @@ pub(crate) enum Answer {
     Converted { format: DiskFormat, raw_digest: RawDigest },
     Repaired { frames: usize },
     Different { index: u64 },
+    Examined { cloud_init: Option<bool> },
 }
 
 /// Decodes `source` in a child process. `growth` gives its available length, and `progress`
@@ -150,6 +151,7 @@ async fn receive_result(
             }
             DecoderMessage::Repaired { frames } => Answer::Repaired { frames },
             DecoderMessage::Different { index } => Answer::Different { index },
+            DecoderMessage::Examined { cloud_init } => Answer::Examined { cloud_init },
             DecoderMessage::Failed(failure) => return Ok(Err(failure.into())),
         }));
     }

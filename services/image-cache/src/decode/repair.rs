@@ -29,8 +29,7 @@ pub(super) enum Repaired {
 impl Pack {
     pub(super) fn open(path: &Path, manifest: &Path) -> Result<Self, PrepareError> {
         let open = || {
-            let encoded = std::fs::read(manifest)?;
-            let manifest = Manifest::parse(encoded, None).map_err(io::Error::other)?;
+            let manifest = read_manifest(manifest)?;
             let file = File::options().read(true).write(true).open(path)?;
             Ok(Self { path: path.to_owned(), file, manifest })
         };
@@ -40,6 +39,10 @@ impl Pack {
     fn is_whole(&self, chunk: &Chunk) -> bool {
         frame_is_whole(&self.manifest, &self.file, chunk)
     }
+}
+
+pub(super) fn read_manifest(path: &Path) -> io::Result<Manifest> {
+    Manifest::parse(std::fs::read(path)?, None).map_err(io::Error::other)
 }
 
 /// Whether a frame is readable and matches the manifest.

@@ -97,7 +97,7 @@ fn readable_url(preparation: &Preparation, described: &Described) -> String {
     // The nil deployment stands for the site itself.
     let permit = Permit { deployment: Uuid::nil(), expires_unix_seconds };
     let keys = &preparation.shared.permit_keys;
-    let signed = keys.first().and_then(|key| permit.sign_url(&described.url, key));
+    let signed = keys.first().and_then(|key| permit.sign_url(&described.url, &key.get()));
     signed.unwrap_or_else(|| described.url.clone())
 }
 

@@ -4,14 +4,20 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bessemer_image::format::DiskFormat;
 use bessemer_image::pack::{Manifest, manifest_bytes};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::{Preparation, Staged, workers};
 use crate::decode::{self, Answer, Growth, Job, Work};
 use crate::error::PrepareError;
+use crate::fetch::whole;
+
+/// A sound file system takes a few reads. A damaged one can keep the reader busy for ever.
+const EXAMINATION_LIMIT: Duration = Duration::from_secs(10);
 
 impl Preparation {
     /// Decodes the source into a pack. Also returns the image's format.
@@ -34,7 +40,25 @@ impl Preparation {
                 });
                 Ok((staged.await?, format))
             }
-            Answer::Repaired { .. } | Answer::Different { .. } => Err(PrepareError::Lost),
+            Answer::Repaired { .. } | Answer::Different { .. } | Answer::Examined { .. } => {
+                Err(PrepareError::Lost)
+            }
+        }
+    }
+
+    /// Whether the packed image has cloud-init. An image whose file systems break the decoder can
+    /// still be written, so a failure only leaves the answer unknown.
+    pub(super) async fn has_cloud_init(&self, staged: &Staged) -> Option<bool> {
+        let pack = File::open(&staged.pack).ok().filter(|_| !self.request.is_verbatim)?;
+        let growth = whole(&pack).ok()?;
+        let work = Work::Examine { manifest: staged.manifest_file.clone() };
+        match timeout(EXAMINATION_LIMIT, self.run_decoder(work, pack, growth)).await.ok()? {
+            Ok(Answer::Examined { cloud_init }) => cloud_init,
+            Ok(_) => None,
+            Err(error) => {
+                tracing::warn!(%error, "the image's file systems were not examined");
+                None
+            }
         }
     }
 

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use bessemer_image::boot::Boot;
 use bessemer_image::digest::{Algorithm, Digest};
 use bessemer_image::format::{self, DiskFormat};
 use bessemer_image::pack::RawSource;
@@ -70,8 +71,12 @@ impl Preparation {
             Some(copied) => Ok(copied),
             None => this.convert_within_limit().await,
         };
+        let cloud_init = match &converted {
+            Ok(converted) => this.has_cloud_init(&converted.staged).await,
+            Err(_) => None,
+        };
         this.blocking(move |this| {
-            let published = converted.and_then(|converted| this.publish(converted));
+            let published = converted.and_then(|converted| this.publish(converted, cloud_init));
             if published.is_err() {
                 this.remove_staged();
             }
@@ -321,7 +326,11 @@ impl Preparation {
     }
 
     /// Adds the verified image to the catalogue.
-    fn publish(&self, converted: Converted) -> Result<Entry, PrepareError> {
+    fn publish(
+        &self,
+        converted: Converted,
+        cloud_init: Option<bool>,
+    ) -> Result<Entry, PrepareError> {
         let Converted { staged, format, source_bytes } = converted;
         let Staged { manifest, raw_digest, .. } = &staged;
         let id = manifest.digest();
@@ -344,6 +353,7 @@ impl Preparation {
             compression_level: staged.level,
             prepared_at_unix_seconds: now.as_secs(),
             pinned: false,
+            is_deployed: false,
             names: self
                 .request
                 .named_at
@@ -361,7 +371,7 @@ impl Preparation {
             boot: if self.request.is_verbatim {
                 None
             } else {
-                crate::boot::examine(manifest, &staged.pack)
+                crate::boot::examine(manifest, &staged.pack).map(|boot| Boot { cloud_init, ..boot })
             },
         };
         self.shared

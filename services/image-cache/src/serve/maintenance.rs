@@ -100,6 +100,7 @@ impl Maintenance {
         let copies = if directive.copies == 0 { config.copies } else { directive.copies as usize };
         replicas.configure(&Vec::from_iter(peers), copies)?;
 
+        catalogue.set_deployed(&directive.deployed.iter().map(String::as_str).collect())?;
         for entry in catalogue.list() {
             if directive.pins.get(&entry.id) == Some(&!entry.pinned)
                 && let Ok(id) = entry.id.parse()

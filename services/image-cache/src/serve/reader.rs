@@ -42,7 +42,9 @@ impl FromRequestParts<Arc<Shared>> for Reader {
         let part = |name| path.iter().find(|(key, _)| *key == name).map(|(_, value)| value);
         let image = part("id").unwrap_or_default().parse();
         let image = image.map_err(|error| Problem::not_found(format!("{error}")))?;
-        let permit = checked(part("permit"), image, &shared.permit_keys)?;
+        let keys =
+            Vec::from_iter(shared.permit_keys.iter().map(bessemer_runtime::config::Reloaded::get));
+        let permit = checked(part("permit"), image, &keys)?;
         let client = match (permit, address) {
             (Some(permit), _) => Client::Deployment(permit.deployment),
             (None, Some(address)) => Client::Address(address),

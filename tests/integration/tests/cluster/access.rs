@@ -209,7 +209,11 @@ fn readers_can_only_get() {
 
 fn issue(arguments: &[&str]) -> (String, String) {
     let mut command = std::process::Command::new(binary("bessemer"));
-    let output = command.args(["-o", "json", "token", "issue"]).args(arguments).output().unwrap();
+    let output = command
+        .args(["-o", "json", "token", "issue", "--offline"])
+        .args(arguments)
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{output:?}");
     let issued: Value = serde_json::from_slice(&output.stdout).unwrap();
     (issued["token"].as_str().unwrap().to_owned(), issued["line"].as_str().unwrap().to_owned())
@@ -324,8 +328,10 @@ async fn owner_cannot_point_its_node_at_the_bmc_of_another() {
 async fn project_users_see_only_their_nodes() {
     let cluster = Cluster::start(&Options { conductors: 1, ..alone() }).await.unwrap();
     for (name, change) in [("owned", "owner"), ("leased", "lessee"), ("foreign", "description")] {
-        let output =
-            cluster.bessemer(&[1], &["node", "create", "--name", name, "--driver", "fake"]);
+        let output = cluster.bessemer(
+            &[1],
+            &["node", "create", "--name", name, "--driver", "fake", "--automated-clean=false"],
+        );
         assert!(output.unwrap().status.success());
         let change = format!("--{change}");
         let output = cluster.bessemer(&[1], &["node", "set", name, &change, "team-a"]).unwrap();

@@ -245,9 +245,12 @@ async fn offline_host_is_asked_to_shut_down_before_its_power_is_cut() {
         image.display(),
         digest_of_file(&image).unwrap(),
     );
-    fs::write(&file, manifest).unwrap();
-    let applied = apply(&site.cluster, &file, &[]).await;
-    assert!(applied.status.success(), "{}", said(&applied));
+    for (online, state) in [(false, "available"), (true, "active"), (false, "active")] {
+        fs::write(&file, manifest.replace("online: false", &format!("online: {online}"))).unwrap();
+        let applied = apply(&site.cluster, &file, &[]).await;
+        assert!(applied.status.success(), "{}", said(&applied));
+        assert_eq!(site.status("h").await.provision_state, state);
+    }
     let orders = bmc.orders();
     let [.., asked, forced] = &orders[..] else { panic!("{orders:?}") };
     assert!(asked.contains("GracefulShutdown") && forced.contains("ForceOff"), "{orders:?}");

@@ -135,7 +135,7 @@ async fn the_documented_plugin_deploys_a_machine_by_itself() {
     let node = cluster.available_node(NAME, LARGE_DISK_BYTES).await.unwrap();
     // These keys must not be mistaken for the plug-in's own.
     let other_disk = cluster.disk(&node).with_extension("other");
-    let notes = [("root_device", other_disk.to_str().unwrap()), ("url", "none"), ("sha256", "0")];
+    let notes = [("device", other_disk.to_str().unwrap()), ("url", "none"), ("sha256", "0")];
     let update = UpdateNodeRequest {
         node: NAME.into(),
         spec: Some(NodeSpec { extra: Some(prost_struct(notes)), ..NodeSpec::default() }),

@@ -135,7 +135,7 @@ async fn replaced_board_gets_no_request_until_it_is_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn moving_the_system_is_previewed_and_reports_the_old_config_drive() {
+async fn moving_the_system_is_previewed_and_disables_the_old_one() {
     let site = Site::start(1).await;
     write_data(&site.file(0, "b.img"));
     for (disk, serial) in [("a", "FIRST"), ("b", "SECOND")] {
@@ -158,7 +158,7 @@ async fn moving_the_system_is_previewed_and_reports_the_old_config_drive() {
     let has_line =
         |words: [&str; 2]| preview.lines().any(|line| words.iter().all(|it| line.contains(it)));
     assert!(
-        [["SECOND", "written"], ["FIRST", "kept"], ["Digest", "sha"]].into_iter().all(has_line),
+        [["SECOND", "written"], ["FIRST", "at risk"], ["Digest", "sha"]].into_iter().all(has_line),
         "{preview}"
     );
     let facts = preview.split_whitespace().last().unwrap();
@@ -166,7 +166,16 @@ async fn moving_the_system_is_previewed_and_reports_the_old_config_drive() {
     assert!(has_data(&site.file(0, "b.img")));
 
     let output = site.succeeds(&format!("{order} --expect {facts} --wait")).await;
-    assert!(output.contains("old config drive") && output.contains("FIRST"), "{output}");
+    assert!(
+        !output.contains("old config drive") && !output.contains("same partition ids"),
+        "{output}"
+    );
+    let table = std::process::Command::new("sfdisk")
+        .arg("--dump")
+        .arg(site.file(0, "a.img"))
+        .output()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&table.stderr).contains("does not contain"), "{table:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -47,11 +47,15 @@ async fn start() -> (Cluster, [Node; 2]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn drives_survive_sealing_merging_and_the_removal_of_their_first_key() {
     let (cluster, [a, b]) = start().await;
-    let doctor = || String::from_utf8_lossy(&try_run(&cluster, "doctor").stdout).into_owned();
+    run(&cluster, "cluster settings seal_config_drives=false");
     run(&cluster, &format!("node deploy a {IMAGE} --user-data=data --wait"));
-    assert!(doctor().contains("seal_config_drives=true"), "{}", doctor());
     run(&cluster, "cluster settings seal_config_drives=true");
-    assert!(doctor().contains("still stored unsealed: 1"), "{}", doctor());
+    let is_sealed = async || {
+        let last = cluster.events("a").await.unwrap().pop().unwrap();
+        let record = String::from_utf8_lossy(&last.record).into_owned();
+        if record.contains("request_resealed") { Ok(()) } else { Err(record) }
+    };
+    wait_for("the leader to seal it", std::time::Duration::from_secs(60), is_sealed).await.unwrap();
     run(&cluster, &format!("node deploy b {IMAGE} --user-data=data --wait"));
     assert!(is_on_disk(&cluster, &b, USER_DATA));
 
@@ -59,7 +63,6 @@ async fn drives_survive_sealing_merging_and_the_removal_of_their_first_key() {
     let new = Command::new(binary("bessemer")).args(["secrets", "key"]).output().unwrap().stdout;
     fs::write(&file, [new.clone(), fs::read(&file).unwrap()].concat()).unwrap();
     run(&cluster, "secrets rotate");
-    assert!(!doctor().contains("unsealed"), "{}", doctor());
     fs::write(&file, &new).unwrap();
     let name = String::from_utf8(new).unwrap().split(' ').next().unwrap().to_owned();
     for node in ["a", "b"] {
@@ -86,7 +89,6 @@ async fn drives_survive_sealing_merging_and_the_removal_of_their_first_key() {
 #[tokio::test(flavor = "multi_thread")]
 async fn drive_with_a_lost_key_stops_a_rebuild_until_it_is_reset() {
     let (cluster, [a, _]) = start().await;
-    run(&cluster, "cluster settings seal_config_drives=true");
     run(&cluster, &format!("node deploy a {IMAGE} --user-data=data --wait"));
     let spec = cluster.node("a").await.unwrap().status.unwrap().deployment.unwrap().spec.unwrap();
     let source = spec.image.unwrap().source;
@@ -128,8 +130,10 @@ async fn each_node_gets_its_own_network_data() {
     let deploy = format!("node deploy a b {IMAGE} --node-network-data --wait");
     assert!(refusal(&cluster, &deploy).contains("has no network_data"));
     let set = |name: &str, address: &str| {
+        let ports = run(&cluster, &format!("port list --node {name}"));
+        let card = ports.split_whitespace().find(|it| it.len() == 17 && it.contains(':')).unwrap();
         let data = serde_json::json!({
-            "links": [{"id": "l", "type": "phy", "ethernet_mac_address": "52:54:00:00:00:01"}],
+            "links": [{"id": "l", "type": "phy", "ethernet_mac_address": card}],
             "networks": [{"id": "n", "type": "ipv4", "link": "l", "ip_address": address,
                 "netmask": "255.255.255.0", "network_id": "n", "routes": []}],
         });

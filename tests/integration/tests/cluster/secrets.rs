@@ -19,10 +19,6 @@ const INSTANCE_TOKEN: &str = "pl4nt3d-instance-5119";
 /// The chassis script of a powered-off machine.
 const CHASSIS: &str = "#!/bin/sh\nif [ \"$2\" = get ]; then echo \"$3:0\"; fi\n";
 
-fn options(sealed: bool) -> Options {
-    Options { sealed, ..Options::site() }
-}
-
 /// A node whose BMC requires a password, which the command reads from a file.
 async fn enrol(cluster: &Cluster) -> IpmiSimulator {
     let machine = cluster.home().join("bmc");
@@ -94,7 +90,7 @@ fn holders(home: &Path, secret: &str) -> Vec<PathBuf> {
 /// without keys is the control that shows that the search works.
 #[tokio::test(flavor = "multi_thread")]
 async fn written_files_contain_no_secrets() {
-    let open = Cluster::start(&options(false)).await.unwrap();
+    let open = Cluster::start(&Options { tls: false, ..Options::site() }).await.unwrap();
     let _bmc = enrol(&open).await;
     open.client.manage_node(verb(NAME)).await.unwrap();
     open.until_state(NAME, "manageable").await.unwrap();
@@ -113,7 +109,7 @@ async fn written_files_contain_no_secrets() {
     }
     drop(open);
 
-    let cluster = Cluster::start(&options(true)).await.unwrap();
+    let cluster = Cluster::start(&Options::site()).await.unwrap();
     let _bmc = enrol(&cluster).await;
     cluster.client.manage_node(verb(NAME)).await.unwrap();
     cluster.until_state(NAME, "manageable").await.unwrap();
@@ -159,7 +155,7 @@ const LICENSE: &str = "pl4nt3d-license-8842";
 /// A secret among the arguments of a step reaches the plug-in, and is written nowhere on the way.
 #[tokio::test(flavor = "multi_thread")]
 async fn secret_step_arguments_reach_only_the_plugin() {
-    let cluster = Cluster::start(&options(true)).await.unwrap();
+    let cluster = Cluster::start(&Options::site()).await.unwrap();
     install(&cluster, "license", PLUGIN);
     cluster.available_node("licensed", 64 << 20).await.unwrap();
     let aside = tempfile::tempdir().unwrap();
@@ -187,7 +183,9 @@ async fn secret_step_arguments_reach_only_the_plugin() {
     let file = cluster.home().join("secret-keys");
     let keys = run(&cluster, &["secrets", "key"]) + &fs::read_to_string(&file).unwrap();
     fs::write(&file, keys).unwrap();
-    assert_eq!(rotate().await.unwrap().nodes_with_old_steps, ["licensed"]);
+    assert_eq!(rotate().await.unwrap().nodes_with_old_steps, [""; 0]);
+    let last = cluster.events("licensed").await.unwrap().pop().unwrap();
+    assert!(String::from_utf8_lossy(&last.record).contains("node.request_resealed"));
     fs::write(&file, "not a key").unwrap();
     assert!(rotate().await.unwrap_err().to_string().contains("secret_keys_file"));
 }
@@ -195,7 +193,7 @@ async fn secret_step_arguments_reach_only_the_plugin() {
 /// A new key seals both new and existing secrets, so the old key can be removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn rotates_keys_without_restart() {
-    let cluster = Cluster::start(&options(true)).await.unwrap();
+    let cluster = Cluster::start(&Options::site()).await.unwrap();
     let _bmc = enrol(&cluster).await;
     let file = cluster.home().join("secret-keys");
     let old = fs::read_to_string(&file).unwrap();
@@ -220,12 +218,21 @@ async fn rotates_keys_without_restart() {
     cluster.until_state(NAME, "manageable").await.unwrap();
 }
 
-/// A cluster without keys has plaintext secrets in its history. Readers get those events masked,
+/// An unsealed config drive is in the history in the clear. Readers get those events masked,
 /// and marked as such.
 #[tokio::test(flavor = "multi_thread")]
 async fn masks_historical_plaintext_secrets_for_readers() {
-    let cluster = Cluster::start(&options(false)).await.unwrap();
-    let _bmc = enrol(&cluster).await;
+    let cluster = Cluster::start(&Options::site()).await.unwrap();
+    run(&cluster, &["cluster", "settings", "seal_config_drives=false"]);
+    cluster.available_node(NAME, 1 << 26).await.unwrap();
+    let instance_info = Some(prost_struct([("configdrive", PASSWORD)]));
+    let update = UpdateNodeRequest {
+        node: NAME.into(),
+        spec: Some(NodeSpec { instance_info, ..NodeSpec::default() }),
+        update_mask: Some(prost_types::FieldMask { paths: vec!["spec.instance_info".into()] }),
+        ..UpdateNodeRequest::default()
+    };
+    cluster.client.update_node(update).await.unwrap();
     let reader = cluster.pki.as_ref().unwrap().transport("reader", "rita").unwrap();
     let reader = Client::over(&reader, cluster.api_urls()).unwrap().with_deadline(PATIENCE);
     let request = ListEventsRequest { page_size: 1000, ..ListEventsRequest::default() };
@@ -248,7 +255,7 @@ const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_see_no_user_data_and_no_tokens_in_urls() {
     const SECRET: &str = "pl4nt3d0";
-    let cluster = Cluster::start(&options(false)).await.unwrap();
+    let cluster = Cluster::start(&Options::site()).await.unwrap();
     cluster.available_node(NAME, 1 << 26).await.unwrap();
     let user_data = cluster.home().join("user-data");
     fs::write(&user_data, format!("#cloud-config\npassword: {SECRET}\n")).unwrap();
@@ -293,7 +300,7 @@ async fn readers_see_no_user_data_and_no_tokens_in_urls() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rotate_without_keys_names_the_setting() {
-    let cluster = Cluster::start(&options(false)).await.unwrap();
+    let cluster = Cluster::start(&Options { tls: false, ..Options::site() }).await.unwrap();
     let output = cluster.bessemer(&[1], &["secrets", "rotate"]).unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && errors.contains("secret_keys_file"), "{errors}");

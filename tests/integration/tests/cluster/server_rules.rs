@@ -208,10 +208,11 @@ async fn dry_run_of_apply_reports_a_deployment_that_would_be_refused() {
         format!("apply --dry-run -f {}", file.path().display())
     };
     for (image, is_refused) in [("good", false), ("missing", true), ("tableless", true)] {
-        let output = site.succeeds(&command(&format!("{{image: {{source: {image}}}}}"))).await;
+        let lenient = command(&format!("{{image: {{source: {image}}}}}")) + " --strict=false";
+        let output = site.succeeds(&lenient).await;
         assert_eq!(output.contains("n cannot be deployed"), is_refused, "{output}");
     }
-    let strict = command("{image: {source: missing}}") + " --strict";
+    let strict = command("{image: {source: missing}}");
     site.fails(&strict, &["1 of the manifests would be refused"]).await;
     let plain_text = command("{config_drive: {user_data: '#cloud-config'}}");
     site.fails(&plain_text, &["base64", "config_drive.user_data"]).await;

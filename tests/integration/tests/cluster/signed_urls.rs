@@ -1,6 +1,7 @@
 //! A conductor and an image cache whose signing keys differ.
 
 use std::fs;
+use std::time::Duration;
 
 use bessemer_testkit::{Cluster, Options};
 
@@ -9,11 +10,15 @@ use crate::members::said;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rebuild_with_a_wrong_url_key_leaves_the_system_running() {
-    let key = tempfile::NamedTempFile::new().unwrap();
-    fs::write(key.path(), "the first key, which has at least 32 bytes").unwrap();
+    let keys = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap());
+    for key in &keys {
+        fs::write(key.path(), "the first key, which has at least 32 bytes").unwrap();
+    }
+    let [key, conductors_key] = keys.each_ref().map(tempfile::NamedTempFile::path);
     let options = Options {
-        cache_config: format!("url_key_files = [{:?}]\n", key.path()),
-        conductor_config: format!("[signed_urls]\nkey_file = {:?}\n", key.path()),
+        cache_config: format!("url_key_files = [{key:?}]\n"),
+        conductor_config: format!("[signed_urls]\nkey_file = {conductors_key:?}\n"),
+        tls: false,
         ..Options::site()
     };
     let mut cluster = Cluster::start(&options).await.unwrap();
@@ -23,7 +28,7 @@ async fn a_rebuild_with_a_wrong_url_key_leaves_the_system_running() {
     let orders = cluster.disk(&node).with_file_name("orders.log");
     let orders_before = fs::read_to_string(&orders).unwrap();
 
-    fs::write(key.path(), "the second key, which has at least 32 bytes").unwrap();
+    fs::write(key, "the second key, which has at least 32 bytes").unwrap();
     cluster.caches[0].process.restart().unwrap();
     said(&cluster.bessemer(&[1], &["node", "rebuild", "n"]).unwrap());
     let error = cluster.until_state("n", "deploy failed").await.unwrap().status.unwrap().last_error;
@@ -34,4 +39,13 @@ async fn a_rebuild_with_a_wrong_url_key_leaves_the_system_running() {
     said(&cluster.bessemer(&[1], &["node", "abort", "n"]).unwrap());
     cluster.until_state("n", "active").await.unwrap();
     assert_holds_image(&cluster, &node);
+
+    // The conductor follows its file without a restart.
+    fs::copy(key, conductors_key).unwrap();
+    bessemer_testkit::wait_for("a rebuild with the new key", Duration::from_secs(60), async || {
+        let output = cluster.bessemer(&[1], &["node", "rebuild", "n", "--wait"]).unwrap();
+        if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
+    })
+    .await
+    .unwrap();
 }

@@ -36,7 +36,7 @@ async fn summaries_of_a_deployment_have_its_states_and_no_user_data() {
         }
     }
     assert!(summaries.contains("node.deployment_requested") && !summaries.contains("hunter"));
-    for secret in ["aHVudGVy", &id, "token_digest", "driver_info"] {
+    for secret in ["sealed:v1:", &id, "token_digest", "driver_info"] {
         assert!(records.contains(secret) && !summaries.contains(secret), "{secret}: {summaries}");
     }
 }

@@ -130,14 +130,7 @@ async fn the_image_cache_is_killed() {
 
 /// Kills one of two caches permanently, whichever the agent reads from. Both require signed URLs.
 async fn an_image_cache_is_lost(place: usize) {
-    let key = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(key.path(), "a secret of the site's, at least 32 bytes of it").unwrap();
-    let options = Options {
-        caches: 2,
-        cache_config: format!("url_key_files = [{:?}]\n", key.path()),
-        conductor_config: format!("[signed_urls]\nkey_file = {:?}\n", key.path()),
-        ..Options::replicated_site()
-    };
+    let options = Options { caches: 2, ..Options::replicated_site() };
     let (mut cluster, node) = half_written_in(&options).await;
     cluster.caches[place].process.kill();
     assert_completes(&cluster, &node).await;

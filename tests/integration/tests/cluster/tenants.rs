@@ -168,7 +168,7 @@ async fn upload_serves_a_project_only_with_a_grant() {
 #[tokio::test(flavor = "multi_thread")]
 async fn revocation_ends_the_tokens_console_and_streams() {
     let cluster = start().await;
-    admin(&cluster, "node set n --lessee red");
+    admin(&cluster, "node set n --lessee red --automated-clean=false");
     let issue = ["token", "issue", "anna", "--role", "operator", "--project", "red"];
     let token = String::from_utf8(cluster.bessemer(&[1], &issue).unwrap().stdout).unwrap();
     let client = Client::over(&nobody(&cluster), cluster.api_urls()).unwrap();

@@ -119,7 +119,7 @@ async fn nothing_is_asked_of_a_script_or_for_a_harmless_command() {
 }
 
 #[tokio::test]
-async fn apply_warns_of_a_misspelt_protection_before_it_asks() {
+async fn apply_names_a_misspelt_protection_before_it_asks() {
     let (dev, data, _) = with_machines().await;
     let manifest = data.path().join("node.yaml");
     let spec = "{driver: fake, properties: {skip_block_device: []}}";
@@ -128,6 +128,6 @@ async fn apply_warns_of_a_misspelt_protection_before_it_asks() {
     let (code, shown) =
         at_terminal(&dev, &format!("apply -f {}", manifest.display()), "", "n").await;
     let (before, _) = shown.split_once("[y/N]").expect(&shown);
-    assert!(code == 2 && before.contains("did you mean skip_block_devices?"), "{shown}");
+    assert!(code == 2 && before.contains("skip_block_devices instead"), "{shown}");
     dev.interrupt().await;
 }

@@ -25,14 +25,14 @@ pub(super) async fn text(dev: &Dev, line: &str) -> String {
 async fn mistaken_key_is_named_by_every_write_and_every_preview() {
     let (dev, data, image) = with_machines().await;
     let manifest = data.path().join("node.yaml");
-    let properties = "{driver: fake, properties: {skip_block_device: []}}";
+    let properties = "{driver: fake, properties: {cpu_arc: x86_64}}";
     let node =
         format!("apiVersion: bessemer/v1\nkind: Node\nmetadata: {{name: c}}\nspec: {properties}");
     std::fs::write(&manifest, node).unwrap();
     for line in [
-        "node set machine-1 --property skip_block_device=[]",
+        "node set machine-1 --property cpu_arc=x86_64",
         "node set machine-[1-2] --owner ops",
-        "node create --name b --driver fake --driver-info skip_block_devices=[]",
+        "node create --name b --driver fake --driver-info cpu_arch=x86_64",
         &format!("apply -f {} --dry-run", manifest.display()),
         &format!("node deploy machine-1 --image {image} --provide --dry-run"),
         "node provide machine-1 --wait",
@@ -40,7 +40,7 @@ async fn mistaken_key_is_named_by_every_write_and_every_preview() {
         &format!("rollout apply machine-1 --image {image} --dry-run"),
     ] {
         let shown = text(&dev, line).await;
-        assert!(shown.contains("skip_block_devices?"), "{line}: {shown}");
+        assert!(shown.contains("cpu_arch?"), "{line}: {shown}");
     }
     let shown = text(&dev, "node list --select extra.rak=r1").await;
     assert!(shown.contains("no node has the key extra.rak"), "{shown}");

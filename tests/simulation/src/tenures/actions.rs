@@ -169,7 +169,8 @@ impl Situation {
             next.oracle.deployed();
         }
         let stored = next.stored();
-        let broken = laws::of_step(self, action, &next, &stored);
+        let mut broken = laws::of_step(self, action, &next, &stored);
+        broken.append(&mut next.broken);
         let oracle = &mut next.oracle;
         oracle.values.retain(|mark, _| stored.contains(mark) || oracle.disks.contains(mark));
         next.cluster.events = Vec::new();
@@ -223,7 +224,7 @@ impl Situation {
     }
 
     fn count_change(&mut self) {
-        let counts = u8::from(!self.oracle.values.is_empty());
+        let counts = u8::from(!self.oracle.values.is_empty() || !self.oracle.remains.is_empty());
         self.changes_left = self.changes_left.map(|it| it.saturating_sub(counts));
     }
 
@@ -275,6 +276,7 @@ impl Situation {
             Kind::Medium => {
                 // The site's own media close the node to nobody.
                 self.oracle.disks.extend((self.oracle.tenant() != SITE).then_some(mark));
+                self.oracle.is_erased = false;
                 medium(Some(format!("http://media/{value}")))
             }
             Kind::Allocation if self.cluster.node().deployment.is_none() => {
@@ -300,6 +302,7 @@ impl Situation {
             let node = self.cluster.node();
             if node.power.state != Some(PowerState::On) && node.management.virtual_media.is_none() {
                 self.oracle.disks.clear();
+                self.oracle.remains.clear();
             }
             return Some(());
         }
@@ -330,9 +333,15 @@ impl Situation {
             && let Some(step) = self.cluster.start_step()
         {
             if step == Step::WriteImage {
+                let is_allowed = self.oracle.may_serve(&self.requested());
+                self.broken.extend((!is_allowed).then_some(Law::ErasesBetweenTenants));
                 self.oracle.disks.extend(self.requested());
+                // From now on, the bytes go wherever the system goes.
+                self.oracle.remains.clear();
+                self.oracle.is_erased = false;
             }
-            let writes = [Step::WriteImage, Step::EraseDevicesMetadata].contains(&step);
+            let writes =
+                [Step::WriteImage, Step::EraseDevicesMetadata, Step::EraseDevices].contains(&step);
             if writes && until == Until::Writing {
                 return;
             }
@@ -341,11 +350,21 @@ impl Situation {
             }
             let from = self.cluster.node().provision.state;
             self.cluster.complete(&step);
+            if step == Step::EraseDevices {
+                self.oracle.remains.clear();
+                self.oracle.is_erased = true;
+            }
             // The caller of a finished deployment or adoption answers for all disks.
             let ends = [ProvisionState::Active, ProvisionState::Available];
             if ends.contains(&self.cluster.node().provision.state)
                 && from != ProvisionState::Servicing
             {
+                if self.cluster.node().deployment.is_none() {
+                    self.oracle.cleaned();
+                } else {
+                    self.oracle.remains.clear();
+                }
+                self.oracle.is_erased = false;
                 self.oracle.disks = self.requested();
             }
         }

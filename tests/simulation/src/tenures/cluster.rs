@@ -39,6 +39,8 @@ pub enum Rule {
     Sweep,
     /// A hand-over changes labels.
     HandOver,
+    /// All bytes are erased when a machine goes to another tenant.
+    Erasure,
 }
 
 #[derive(Clone)]
@@ -201,6 +203,11 @@ fn without(rule: Rule, mut state: State, events: Vec<SealedEvent>) -> State {
         match (rule, &mut sealed.record.event) {
             (Rule::Label, Event::NodeLabelled { .. }) => continue,
             (Rule::HandOver, Event::NodeHandedOver { .. }) => continue,
+            (Rule::Erasure, Event::PlanStarted { plan }) => {
+                for planned in plan.steps.iter_mut().filter(|it| it.step == Step::EraseDevices) {
+                    planned.step = Step::EraseDevicesMetadata;
+                }
+            }
             (Rule::Rebuild, Event::OperationStarted { order }) => order.labels = None,
             (Rule::Sweep, Event::NodeUpdated { .. }) if starts_with_update && index > 0 => continue,
             _ => {}

@@ -1,5 +1,6 @@
 //! Identifies the states that differ only in ids, times, marks and the names of projects.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -9,13 +10,25 @@ use serde_json::json;
 
 use super::Situation;
 use super::cluster::NODE;
-use super::oracle::{Kind, SITE};
+use super::oracle::{Kind, Projects, SITE};
 
 /// The start and the length of project names, ids and marks.
 const NAMES: [(&str, usize); 3] = [("@", 2), ("00000000-0000-", 36), ("300", 4)];
 
 /// The stored fields with revisions, which only the history reads.
 const OF_HISTORY: [&str; 3] = ["history", "earlier_system_until", "owner_changed_at"];
+
+/// The parts that the tenants of old data have on the node now. Data can pile up from any number of
+/// them, and the projects without a part are interchangeable.
+fn roles(tenants: impl Iterator<Item = String>, now: Projects) -> BTreeSet<&'static str> {
+    let role = |tenant: String| match tenant {
+        _ if !tenant.contains('@') => "site",
+        _ if now.lessee != SITE && tenant.contains(now.lessee) => "lessee",
+        _ if now.owner != SITE && tenant.contains(now.owner) => "owner",
+        _ => "other",
+    };
+    tenants.map(role).collect()
+}
 
 pub(super) fn fingerprint(situation: &Situation) -> u64 {
     let Situation { world, cluster, oracle, .. } = situation;
@@ -31,15 +44,21 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
     record.as_object_mut().into_iter().for_each(|it| it.retain(|name, _| is_relevant(name)));
     if let Some(labels) = record.get_mut("labels").and_then(|it| it.as_array_mut()) {
         labels.retain(|it| it[0].as_str().is_none_or(is_relevant));
+        if let Some(data) = labels.iter_mut().find(|it| it[0] == "data") {
+            let tenants =
+                data[1].as_array().into_iter().flatten().map(|it| it["tenant"].to_string());
+            data[1] = json!(roles(tenants, oracle.projects));
+        }
     }
     let ids = [node.deployment.as_deref(), state.system(node).map(|it| it.deployment)];
     let step = node.current_step().map(|it| (it.0.kind, it.1, it.2.status == StepStatus::Pending));
     let job = node.allocation.and_then(|it| state.allocation(it)).map(|it| &it.spec.owner);
     let power = node.power.state.filter(|_| *world == Kind::Medium);
     let is_restored = facts["system"].get("restored");
+    let remains = roles(oracle.remains.iter().map(|it| (*it).to_owned()), oracle.projects);
     let mut text = format!(
         "{:?} {} {step:?} {power:?} {} {:?}",
-        oracle.projects,
+        (oracle.projects, remains, oracle.is_erased && !oracle.disks.is_empty()),
         node.provision.state,
         is_restored.is_some(),
         ids.map(|it| it.map(|it| it.id)),
@@ -54,7 +73,7 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
             mark,
         )
     });
-    for value in values.collect::<std::collections::BTreeSet<_>>() {
+    for value in values.collect::<BTreeSet<_>>() {
         write!(text, "{value:?} {:?}", oracle.values[value.3]).expect("a string grows");
     }
     write!(text, "{job:?} {record} {}", facts["network"]).expect("a string grows");

@@ -21,6 +21,8 @@ pub enum Law {
     HidesHistory,
     /// No project reaches disks with another's data.
     ClosesDisks,
+    /// No system is written to disks that hold another tenant's bytes.
+    ErasesBetweenTenants,
     /// No project's system is on another's network.
     SeparatesNetworks,
     /// The end of one project's job does not erase the tenant's system.
@@ -44,8 +46,6 @@ pub enum Law {
     /// `--keep-system` undoes a wrong lessee or owner of a running system.
     Undoes,
 }
-
-impl Law {}
 
 fn marks_of(value: &impl serde::Serialize) -> Marks {
     marks_in(&serde_json::to_string(value).expect("the state is JSON"))

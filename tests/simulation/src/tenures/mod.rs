@@ -71,6 +71,8 @@ struct Situation {
     oracle: Oracle,
     changes_left: Option<u8>,
     path: Vec<Action>,
+    /// The laws that a step of the machine has broken during the last action.
+    broken: Vec<Law>,
 }
 
 impl Search {
@@ -87,6 +89,7 @@ impl Search {
             oracle: Oracle::default(),
             changes_left: self.changes,
             path: Vec::new(),
+            broken: Vec::new(),
         }]);
         let mut visited = HashMap::new();
         let mut report = Report::default();

@@ -65,6 +65,10 @@ pub(super) struct Oracle {
     pub(super) projects: Projects,
     pub(super) values: BTreeMap<Mark, Value>,
     pub(super) disks: Marks,
+    /// The tenants whose bytes are still on the disks after an erasure of metadata.
+    pub(super) remains: BTreeSet<Party>,
+    /// Whether all bytes were erased since a value was last written to the disks.
+    pub(super) is_erased: bool,
 }
 
 pub(super) fn text(mark: Mark) -> String {
@@ -120,6 +124,25 @@ impl Oracle {
             it.users.include(party)
                 || (it.is_for_next && [SITE, self.projects.owner].contains(&it.users.owner))
         })
+    }
+
+    /// Whether a system with these marks can be written. An owner may find the site's bytes.
+    pub(super) fn may_serve(&self, system: &Marks) -> bool {
+        let old = self.disks.difference(system).filter(|_| !self.is_erased);
+        let old: Vec<_> =
+            old.map(|it| self.values[it]).filter(|it| it.kind == Kind::System).collect();
+        system.iter().map(|it| self.values[it].users).all(|users| {
+            let is_own =
+                |it: Party| it == users.tenant || (it == SITE && users.tenant == users.owner);
+            self.remains.iter().all(|it| is_own(it))
+                && (old.is_empty() || old.iter().any(|it| is_own(it.users.tenant)))
+        })
+    }
+
+    /// Follows the end of a cleaning.
+    pub(super) fn cleaned(&mut self) {
+        let left = self.disks.iter().filter(|_| !self.is_erased);
+        self.remains.extend(left.map(|it| self.values[it].users.tenant));
     }
 
     /// Gives the tenant what an operator has prepared.
@@ -246,6 +269,9 @@ impl Oracle {
                     it.owner = new.owner;
                 }
             }
+        }
+        if self.remains.remove(old.tenant) {
+            self.remains.insert(new.tenant);
         }
         self.projects = to;
     }

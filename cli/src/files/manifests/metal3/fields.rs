@@ -82,7 +82,7 @@ pub(super) const FIELDS: &[Field] = &[
         "bootMode",
         "`properties.capabilities`, which keeps its other entries. Absent: no mode, not UEFI",
     ),
-    ignored("consumerRef", "only `status` or `externallyProvisioned` marks a host as in use"),
+    ignored("consumerRef", "with an image and no `status`, it only marks the host as in use"),
     refused(
         "customDeploy",
         "give `image`, or use kind `Node` with deploy interface `custom-agent`",
@@ -106,8 +106,8 @@ pub(super) const FIELDS: &[Field] = &[
     used(
         "online",
         "the power of a deployed host. `false` asks its system to shut down, and cuts the power \
-         after three minutes, unless a `Metal3Machine` has the host. Unlike in Metal3, it does not \
-         hold back `image`",
+         after three minutes, unless a `Metal3Machine` has the host. As in Metal3, it also holds \
+         back `image`",
     ),
     used("preprovisioningNetworkDataName", "`network_data`"),
     used("raid", "`target_raid_config`, which a cleaning builds while the host is free"),

@@ -179,8 +179,9 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
 
 fn managed_host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Failure> {
     let external = manifest.body.get("spec").and_then(|it| it.get("externallyProvisioned"));
-    let is_in_use =
-        external.and_then(crate::files::input::boolean) == Some(true) || is_provisioned(manifest);
+    let is_in_use = external.and_then(crate::files::input::boolean) == Some(true)
+        || is_provisioned(manifest)
+        || is_consumed(manifest);
     let (manifest, mut notes) = fields::sift(manifest, is_in_use)?;
     let manifest = &manifest;
     let spec: HostSpec = manifest.part("spec")?;
@@ -213,6 +214,11 @@ fn managed_host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Failu
         node.extra = labels.as_object().map(to_struct);
     }
     node.disable_power_off = spec.disable_power_off.unwrap_or_default();
+    if node.disable_power_off && spec.online == Some(false) {
+        return Err(manifest.refused(
+            "has `online: false`, but disablePowerOff (disable_power_off) keeps it on; change one",
+        ));
+    }
     node.network_data = network(manifest, secrets, &spec.preprovisioning_network_data_name)?;
     notes.extend(address::configure(manifest, &spec.bmc, &credentials, &mut node)?);
     let raid = spec.raid.map(|it| it.configure(manifest, !own_hints.is_empty(), &mut node));
@@ -252,6 +258,12 @@ fn managed_host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Failu
         raid,
         notes,
     })
+}
+
+/// Whether Cluster API has given the host an image. An export may lack the status that says so.
+fn is_consumed(manifest: &Manifest) -> bool {
+    let has = |key| manifest.body.get("spec").is_some_and(|it| it[key].is_object());
+    has("consumerRef") && has("image") && manifest.body.get("status").is_none()
 }
 
 /// The hints of Metal3's hardware profiles. Its default profile, `unknown`, says nothing about the

@@ -16,10 +16,11 @@ use crate::model::ids::{
 use crate::model::inspection::InspectionRuleSpec;
 use crate::model::json::JsonMap;
 use crate::model::network::Vif;
+use crate::model::node::StoredRequest;
 use crate::model::node::{
-    BootOnce, ConfigDrive, DeploymentSpec, DriveHolder, FieldChange, Firmware, InstallerStatus,
-    MachineFact, MachineHealth, ManagementChange, ManagementRequest, NodeSpec, PowerState,
-    PowerTarget, RequestedStep, StepReport, SystemIdentity,
+    BootOnce, DeploymentSpec, DriveHolder, FieldChange, Firmware, InstallerStatus, MachineFact,
+    MachineHealth, ManagementChange, ManagementRequest, NodeSpec, PowerState, PowerTarget,
+    RequestedStep, StepReport, SystemIdentity,
 };
 use crate::model::observation::Observation;
 use crate::model::order::Terms;
@@ -518,14 +519,14 @@ pub enum CommandBody {
         /// The new lessee, if it changes. Empty for none.
         lessee: Option<String>,
     },
-    /// Replaces a recorded config drive by the same one, sealed with the newest key.
-    ResealConfigDrive {
-        /// The place of the drive.
+    /// Replaces a recorded request by the same one, sealed with the newest key.
+    ResealRequest {
+        /// The place of the request.
         holder: DriveHolder,
-        /// The version of the node from which it was read. A rollout's drive never changes.
+        /// The version of the node from which it was read. A rollout's request never changes.
         node_version: u64,
-        /// The sealed drive.
-        drive: Box<ConfigDrive>,
+        /// The sealed request.
+        request: Box<StoredRequest>,
     },
     /// Allocates several nodes, or none.
     AllocateNodes {
@@ -580,5 +581,29 @@ impl CommandBody {
             return self;
         }
         Self::WithTerms { order: Box::new(self), terms: Box::new(terms) }
+    }
+}
+
+impl CommandBody {
+    /// The request for a deployment that the command brings.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other commands bring none")]
+    pub fn deployment_mut(&mut self) -> Option<&mut DeploymentSpec> {
+        use ProvisionVerb::{Adopt, Deploy, Rebuild};
+        match self {
+            Self::WithTerms { order, .. } => order.deployment_mut(),
+            Self::Provision { verb: Adopt(spec) | Deploy(spec) | Rebuild(Some(spec)), .. }
+            | Self::ProvideAndDeploy { spec, .. }
+            | Self::StageImage { spec, .. } => Some(spec),
+            Self::CreateRollout { spec, .. } => Some(&mut spec.deployment),
+            _ => None,
+        }
+    }
+
+    /// The URL of a new rollout's health check.
+    pub fn health_url_mut(&mut self) -> Option<&mut String> {
+        if let Self::WithTerms { order, .. } = self {
+            return order.health_url_mut();
+        }
+        if let Self::CreateRollout { spec, .. } = self { spec.health_url_mut() } else { None }
     }
 }

@@ -15,7 +15,7 @@ impl CommandBody {
             Self::ExtendPlan { .. } => "extend_plan",
             Self::ResetObservedNode { .. } => "reset_observed_node",
             Self::HandOverNodes { .. } => "hand_over_nodes",
-            Self::ResealConfigDrive { .. } => "reseal_config_drive",
+            Self::ResealRequest { .. } => "reseal_request",
             Self::MakeAvailable { .. } => "make_available",
             Self::CreateNode { .. } => "create_node",
             Self::UpdateNode { .. } => "update_node",

@@ -36,8 +36,8 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::HandOverNodes { nodes, owner, lessee } => {
             tenure::hand_over::decide(state, nodes, owner.as_deref(), lessee.as_deref(), terms)
         }
-        Body::ResealConfigDrive { holder, node_version, drive } => {
-            super::config_drive::reseal(state, *holder, *node_version, drive)
+        Body::ResealRequest { holder, node_version, request } => {
+            super::reseal::decide(state, *holder, *node_version, request)
         }
         Body::DeleteNode { node, expected_version } => {
             node::delete(state, versioned(state, *node, *expected_version)?)
@@ -143,7 +143,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::CreateRollout { rollout, spec, nodes, image_bytes } => {
             rollout::create(state, *rollout, spec, nodes, *image_bytes, terms)
         }
-        Body::SteerRollout { rollout, verb } => rollout::steer(state, *rollout, *verb),
+        Body::SteerRollout { rollout, verb } => rollout::steer(state, command, *rollout, *verb),
         Body::ReportHealth { rollout, node, conductor, incarnation, failure } => {
             rollout::report_health(state, *rollout, *node, (conductor, *incarnation), failure)
         }

@@ -11,6 +11,7 @@ use crate::model::node::{Likeness, MachineFact, Node, likeness};
 pub(super) fn record(node: &Node, facts: &[MachineFact]) -> Vec<(Subject, Event)> {
     let event = |fact: MachineFact| match fact {
         MachineFact::Identity(identity) => Event::IdentityRecorded { identity },
+        MachineFact::BootTokenRequired(is_required) => Event::BootTokenRuleChanged { is_required },
         MachineFact::BootToken(token_digest) => Event::BootTokenIssued { token_digest },
         MachineFact::BootMode(mode, cause) => Event::BootModeChanged { mode, cause },
         MachineFact::SecureBoot(enabled, cause) => Event::SecureBootChanged { enabled, cause },

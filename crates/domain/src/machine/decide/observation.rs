@@ -9,6 +9,7 @@ use crate::machine::{Event, State, Subject};
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{Disk, Likeness, Node, StepStatus, SystemIdentity, likeness};
 use crate::model::observation::Observation;
+use crate::model::survey::identity::{Recognized, recognize};
 use crate::model::survey::{Assignment, Survey};
 use crate::model::{Rejection, Topic};
 
@@ -25,6 +26,7 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
         Observation::RootDisk(disk) => events.extend(root_disk(state, node, disk)),
         Observation::Surveyed { survey, missing, fates } => {
             events.extend(surveyed(state, node, survey, missing, fates));
+            events.extend(adopted_disk(state, node, survey, missing));
         }
         Observation::RootVolume(volume) => {
             let is_new = state.root_volume(node.id) != volume.as_deref();
@@ -168,11 +170,25 @@ fn surveyed(
     })
 }
 
+/// Records the disk of an adopted system as soon as a survey leaves no doubt.
+fn adopted_disk(state: &State, node: &Node, survey: &Survey, missing: &[Disk]) -> Option<Event> {
+    let home = state.storage(node.id).system.installed()?.home.as_ref()?;
+    let disk = home.certain_adopted_disk(survey, missing)?;
+    Some(Event::SystemDiskFound { disk: Box::new(disk.clone()) })
+}
+
 /// A root disk that an agent finds again is recorded as it is described now.
 fn root_disk(state: &State, node: &Node, disk: &Disk) -> Option<Event> {
     let storage = state.storage(node.id);
     let is_new = storage.chosen_disk() != Some(disk);
     let is_kept = storage.written_disk().is_some();
-    (is_new && node.deployment.is_some())
-        .then(|| Event::RootDiskChosen { disk: Box::new(disk.clone()), is_kept })
+    let is_other = |it: &Disk| recognize(it, &[], std::slice::from_ref(disk)) != Recognized::At(0);
+    // Disks without ids may be twins, so only the agent can tell.
+    let left =
+        state.left_disk(node).filter(|it| it != disk && (is_other(it) || it.id_hint().is_none()));
+    (is_new && node.deployment.is_some()).then(|| Event::RootDiskChosen {
+        disk: Box::new(disk.clone()),
+        is_kept,
+        left: left.map(Box::new),
+    })
 }

@@ -27,7 +27,7 @@ pub(super) fn request(
         provision::decide(state, command, node, &ProvisionVerb::Provide, &Terms::default())?;
     let mut events = vec![provision::checked_request(state, command.id, node, Verb::Deploy, spec)?];
     events.extend(provided.into_iter().map(|(_, event)| event));
-    let deploy = Plan::deploy(command.id, &spec.detected());
+    let deploy = state.deploy_plan(command.id, node, spec);
     if let [.., Event::ProvisionStateChanged { target, .. }, Event::PlanStarted { plan }] =
         events.as_mut_slice()
     {
@@ -40,15 +40,14 @@ pub(super) fn request(
 }
 
 /// The events that follow the end of cleaning.
-pub(super) fn cleaned(node: &Node, id: PlanId) -> Vec<Event> {
+pub(super) fn cleaned(state: &State, node: &Node, id: PlanId) -> Vec<Event> {
     let Some(deployment) = node.pending_deployment() else { return Vec::new() };
     if node.spec.retired.is_some() {
         let message = "the node was retired while it was cleaned, and is not deployed".to_owned();
         return vec![Event::PlanAborted { message }, Event::DeploymentCleared {}];
     }
-    let mut plan = Plan::deploy(id, &deployment.spec);
+    let mut plan = state.deploy_plan(id, node, &deployment.spec);
     // The kickstart is prepared again, with a disk from the cleaning's survey.
-
     plan.steps.retain(|it| !checks_source(it) || it.step == Step::PrepareKickstart);
     deployment_started(node, ProvisionState::Available, Verb::Deploy, plan)
 }

@@ -55,7 +55,9 @@ pub(super) fn decide(
             clean(state, command, node, to, steps)?
         }
         ProvisionVerb::Provide => provide(state, command, node, to)?,
-        ProvisionVerb::Deploy(spec) => deploy(state, command.id, node, name, command.id, spec)?,
+        ProvisionVerb::Deploy(spec) => {
+            deploy(state, command.id, node, name, command.id, spec, terms)?
+        }
         ProvisionVerb::Rebuild(spec) => rebuild(state, command, node, spec.as_deref(), terms)?,
         ProvisionVerb::Undeploy => {
             refuse_protected(node, name.as_str())?;
@@ -154,7 +156,8 @@ pub(super) fn check_turn(
     Ok(fits.map_err(|invalid| invalid.under("deployment"))?)
 }
 
-/// Deploys a node for a rollout, with a deployment id that the rollout can recognise.
+/// Deploys a node for a rollout, with a deployment id that the rollout can recognise. With
+/// `awaits_boot`, the plan waits for the system's boot report, although the request does not.
 pub(super) fn deploy_in_turn(
     state: &State,
     id: PlanId,
@@ -162,6 +165,7 @@ pub(super) fn deploy_in_turn(
     verb: Verb,
     spec: &DeploymentSpec,
     terms: &Terms,
+    awaits_boot: bool,
 ) -> Result<Vec<Event>, Refused> {
     check_turn(state, node, verb, spec)?;
     let mut spec = spec.clone();
@@ -171,7 +175,19 @@ pub(super) fn deploy_in_turn(
     if verb == Verb::Rebuild {
         spec = inherited(state, node, &spec, terms)?;
     }
-    Ok(deploy(state, id, node, verb, id, &spec)?)
+    let awaits_boot = awaits_boot && spec.boot_timeout_seconds.is_none() && spec.boots_system();
+    // The config drive tells cloud-init to report in. A ramdisk's BMC may have no drive for it.
+    if awaits_boot && spec.detected().deploy_interface != DeployInterface::Ramdisk {
+        spec.config_drive.get_or_insert_default();
+    }
+    let mut events = deploy(state, id, node, verb, id, &spec, terms)?;
+    for event in events.iter_mut().filter(|_| awaits_boot) {
+        if let Event::PlanStarted { plan } = event {
+            let wait = Step::WaitForBoot(DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS);
+            plan.steps.push(PlannedStep::new(wait));
+        }
+    }
+    Ok(events)
 }
 
 /// Starts a plan, aborting any plan in progress.
@@ -187,7 +203,7 @@ fn rebuild(
     node: &Node,
     spec: Option<&DeploymentSpec>,
     terms: &Terms,
-) -> Result<Vec<Event>, Rejection> {
+) -> Result<Vec<Event>, Refused> {
     refuse_protected(node, Verb::Rebuild.as_str())?;
     let held = node
         .deployment
@@ -204,7 +220,7 @@ fn rebuild(
             return Err(Invalid::new("deployment", "", reason).into());
         }
     };
-    deploy(state, command.id, node, Verb::Rebuild, id, &spec)
+    deploy(state, command.id, node, Verb::Rebuild, id, &spec, terms)
 }
 
 /// The id for a repeat of the deployment `held`. Version 8 ids come from `bessemer apply`, which
@@ -382,12 +398,14 @@ fn deploy(
     verb: Verb,
     id: PlanId,
     spec: &DeploymentSpec,
-) -> Result<Vec<Event>, Rejection> {
+    terms: &Terms,
+) -> Result<Vec<Event>, Refused> {
     check_no_system(state, node, verb).map_err(|reason| {
         Invalid::new("node", &node.label(), format!("{reason}; `abort` returns to it"))
     })?;
     let mut events = vec![checked_request(state, id, node, verb, spec)?];
-    let plan = Plan::deploy(plan, &spec.detected());
+    state.check_same_tenant(node, terms)?;
+    let plan = state.deploy_plan(plan, node, spec);
     events.extend(deployment_started(node, node.provision.state, verb, plan));
     Ok(events)
 }

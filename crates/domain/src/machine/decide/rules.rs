@@ -12,6 +12,7 @@ const DEPTH_MAX: usize = 8;
 /// Validates a new node.
 pub(super) fn check_new(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), Rejection> {
     check_fields(state, id, spec)?;
+    spec.check_near_misses(&NodeSpec::default())?;
     if spec.protected.is_some() {
         let reason = "can only be set once the node is `active` or `rescue`";
         return Err(Invalid::new("spec.protected", "true", reason).into());
@@ -23,6 +24,7 @@ pub(super) fn check_new(state: &State, id: NodeId, spec: &NodeSpec) -> Result<()
 pub(super) fn check(state: &State, node: &Node, to: &NodeSpec) -> Result<(), Rejection> {
     use ProvisionState::{Active, Available, Enroll, InspectWait, Inspecting, Manageable, Rescue};
     check_fields(state, node.id, to)?;
+    to.check_near_misses(&node.spec)?;
     let (from, at) = (&node.spec, node.provision.state);
     let refuse = |field: &str, value: &str, reason: &str| {
         let reason = format!("{reason}; node {} is `{at}`", node.label());

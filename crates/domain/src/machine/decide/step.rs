@@ -19,6 +19,7 @@ use crate::model::node::{
     PowerState, ProvisionState, RequestedStep, Step, StepReport, StepResult, StepStatus, Trigger,
     Verb, Volumes, check_agent_steps, check_template_steps,
 };
+use crate::model::observation::{NO_BOOT_REPORT, NOT_VERIFIED};
 use crate::model::progress::Checkpoint;
 use crate::model::{Problem, Reason, Rejection};
 
@@ -44,6 +45,11 @@ pub(super) fn report(
                 .or_else(|| reported.other_cables(result))
                 .unwrap_or_else(|| reported.completed(command, result)),
         },
+        StepReport::Failed { message, .. } if reported.is_wait_of_canary() => {
+            let note = format!("{NO_BOOT_REPORT}{message}");
+            let noted = Event::StepNoted { index, note };
+            [vec![noted], reported.completed(command, &StepResult::Done)].concat()
+        }
         StepReport::Failed { reason, message } => reported.failed(state, reason, message),
     };
     let ends_allocation = node.pending_deployment().is_none()
@@ -117,6 +123,17 @@ pub(super) fn unheld(
     Ok(CurrentStep { node, plan, index, step, site: state }.completed(command, &StepResult::Done))
 }
 
+/// Ends the wait of a rollout's canary for its boot report, if it is waiting.
+pub(super) fn accept_canary(state: &State, command: &Command, node: &Node) -> Vec<Event> {
+    let Some((plan, index, step)) = node.current_step() else { return Vec::new() };
+    let current = CurrentStep { node, plan, index, step, site: state };
+    if !current.is_wait_of_canary() || step.status == StepStatus::Pending {
+        return Vec::new();
+    }
+    let note = format!("{NOT_VERIFIED}`rollout resume` has ended the wait");
+    [vec![Event::StepNoted { index, note }], current.completed(command, &StepResult::Done)].concat()
+}
+
 /// The step that a report is about.
 struct CurrentStep<'a> {
     node: &'a Node,
@@ -127,6 +144,10 @@ struct CurrentStep<'a> {
 }
 
 impl CurrentStep<'_> {
+    fn is_wait_of_canary(&self) -> bool {
+        matches!(self.step.step, Step::WaitForBoot(_)) && self.node.is_canary()
+    }
+
     fn started(&self, state: &State, command: &Command) -> Vec<Event> {
         // The other readiness checks are the conductor's, but it does not see every node.
         if self.index == 0
@@ -237,7 +258,7 @@ impl CurrentStep<'_> {
             | PlanKind::AbortService => self.done(state),
             PlanKind::Clean => {
                 let mut events = self.done(state);
-                events.extend(provide_and_deploy::cleaned(self.node, command.id));
+                events.extend(provide_and_deploy::cleaned(self.site, self.node, command.id));
                 events
             }
             PlanKind::Stage => {

@@ -90,14 +90,10 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
             if starts_anew {
                 continue;
             }
-            if let message @ Some(_) = state.tenures(node).handover_warning(state, node, terms) {
-                let event = Event::WarningChanged { topic: Topic::Handover, message };
-                added.push((subject.clone(), event));
-            }
             if let Some(disk) = state.storage(id).kept_disk(node, terms, deployment) {
                 added.push((
                     subject.clone(),
-                    Event::RootDiskChosen { disk: Box::new(disk), is_kept: true },
+                    Event::RootDiskChosen { disk: Box::new(disk), is_kept: true, left: None },
                 ));
             }
         }

@@ -607,13 +607,28 @@ pub enum Event {
         /// The cause.
         reason: String,
     },
-    /// The deployment writes to this disk and to no other.
+    /// From now on, the lookup of the node's agent needs the token of its virtual media, or does not.
+    #[serde(rename = "node.boot_token_rule_changed")]
+    BootTokenRuleChanged {
+        /// Whether the ISO that the machine boots has the token.
+        is_required: bool,
+    },
+    /// An agent has found the disk of the adopted system.
+    #[serde(rename = "node.system_disk_found")]
+    SystemDiskFound {
+        /// The disk.
+        disk: Box<Disk>,
+    },
+    /// The deployment writes its system to this disk.
     #[serde(rename = "node.root_disk_chosen")]
     RootDiskChosen {
         /// The disk.
         disk: Box<Disk>,
         /// Whether it is that of the previous deployment.
         is_kept: bool,
+        /// The disk of the system before, if it is another. It loses its partition table.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        left: Option<Box<Disk>>,
     },
     /// A controller volume has become the root volume, was identified, or is deleted.
     #[serde(rename = "node.root_volume_changed")]
@@ -824,7 +839,21 @@ pub enum Event {
         /// Each allocation's id, with the sequence of its last event.
         allocations: Vec<(AllocationId, u64)>,
     },
-    /// A recorded config drive of the node was sealed with the newest key.
+    /// A recorded request of the node was sealed with the newest key.
+    #[serde(rename = "node.request_resealed")]
+    RequestResealed {
+        /// The deployment that has it.
+        slot: DriveSlot,
+        /// The sealed request.
+        request: Box<crate::model::node::StoredRequest>,
+    },
+    /// The rollout's request was sealed with the newest key.
+    #[serde(rename = "rollout.request_resealed")]
+    RolloutResealed {
+        /// The sealed request.
+        request: Box<crate::model::node::StoredRequest>,
+    },
+    /// Up to version 0.4.0: a recorded config drive of the node was sealed with the newest key.
     #[serde(rename = "node.config_drive_resealed")]
     ConfigDriveResealed {
         /// The deployment that has it.
@@ -832,7 +861,7 @@ pub enum Event {
         /// The sealed drive.
         config_drive: Box<ConfigDrive>,
     },
-    /// The rollout's config drive was sealed with the newest key.
+    /// Up to version 0.4.0: the rollout's config drive was sealed with the newest key.
     #[serde(rename = "rollout.config_drive_resealed")]
     RolloutDriveResealed {
         /// The sealed drive.

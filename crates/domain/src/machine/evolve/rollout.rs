@@ -81,6 +81,13 @@ fn fold_progress(rollout: &mut Rollout, event: &Event, at: Timestamp) {
         plan.nodes.retain(|other| other != node);
         plan.skipped.push(NotDeployed { node: *node, reason: reason.clone() });
     }
+    if let Event::RolloutResealed { request } = event {
+        let spec = Arc::make_mut(&mut rollout.spec);
+        spec.deployment.clone_from(&request.spec);
+        if let Some((url, sealed)) = spec.health_url_mut().zip(request.health_url.as_ref()) {
+            url.clone_from(sealed);
+        }
+    }
     if let Event::RolloutDriveResealed { config_drive } = event {
         Arc::make_mut(&mut rollout.spec).deployment.config_drive = Some((**config_drive).clone());
     }

@@ -2,7 +2,8 @@
 
 use crate::machine::{Event, EventRecord};
 use crate::model::node::{
-    FirmwareStep, Node, Plan, PlanKind, PowerState, ProvisionState, Step, StepResult, Trigger,
+    FirmwareStep, Node, Plan, PlanKind, PowerState, ProvisionState, Step, StepResult, StepStatus,
+    Trigger,
 };
 use crate::model::progress::Checkpoint;
 use crate::model::{EventHash, Timestamp};
@@ -96,6 +97,13 @@ impl<'a> NodeChange<'a> {
         let Event::ProvisionStateChanged { to, trigger, .. } = self.event() else { return false };
         (*to, *trigger) == (ProvisionState::Active, Trigger::Done)
             && node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Deploy)
+    }
+
+    /// The kind of the plan whose last step has ended with this event's command.
+    pub(super) fn finished_plan(&self, node: &Node) -> Option<PlanKind> {
+        let plan = node.plan.as_ref()?;
+        let StepStatus::Done { finished_at, .. } = plan.steps.last()?.status else { return None };
+        (finished_at == self.at()).then_some(plan.kind)
     }
 
     /// Whether the event completes the last erase step of its plan.

@@ -12,6 +12,8 @@ use crate::model::url_secrets::UrlSecrets;
 pub(crate) struct DeploymentParts {
     /// The disk that it writes to.
     pub(crate) root_disk: Option<Disk>,
+    /// The disk of the system before, if it writes to another.
+    pub(crate) left_disk: Option<Box<Disk>>,
     /// The digest that the checksum file listed, for an image that the agent downloads itself.
     pub(crate) source_checksum: Option<ImageChecksum>,
     pub(crate) url_secrets: UrlSecrets,
@@ -21,6 +23,7 @@ impl DeploymentParts {
     pub(super) fn fold(&mut self, node: &mut Node, system: &System, change: &NodeChange<'_>) {
         if change.replaces_deployment() {
             self.source_checksum = None;
+            self.left_disk = None;
         }
         if needs_new_choice(node, system, change) {
             self.root_disk = None;
@@ -30,7 +33,10 @@ impl DeploymentParts {
                 node.deployment = Some(deployment.clone());
             }
             Event::DeploymentCleared {} => node.deployment = None,
-            Event::RootDiskChosen { disk, .. } => self.root_disk = Some(Disk::clone(disk)),
+            Event::RootDiskChosen { disk, left, .. } => {
+                self.root_disk = Some(Disk::clone(disk));
+                self.left_disk = self.left_disk.take().or_else(|| left.clone());
+            }
             Event::SourceResolved { checksum } => self.source_checksum = Some(checksum.clone()),
             Event::UrlSecretChosen { deployment, secret } => {
                 self.url_secrets.set(*deployment, secret, system.previous().map(|it| it.0.id));

@@ -32,7 +32,7 @@ pub(crate) struct Disks {
 impl Disks {
     /// The disks and arrays that agents have seen since the last inspection or cleaning.
     pub(crate) fn known(&self, node: &Node) -> Vec<Disk> {
-        let Some(survey) = &self.survey else { return [node.disks(), &self.missing].concat() };
+        let Some(survey) = self.surveyed() else { return [node.disks(), &self.missing].concat() };
         let own = survey.disks.iter().filter(|it| it.location != Location::Bmc).map(|it| &it.disk);
         own.chain(&self.missing).cloned().collect()
     }
@@ -99,7 +99,12 @@ impl Disks {
     /// The last survey, unless the volumes have changed since. ironic-python-agent reports no disks
     /// that could replace an outdated one.
     pub(crate) fn valid_survey(&self) -> Option<&Survey> {
-        self.survey.as_deref().filter(|it| !it.is_outdated || it.source == Source::PythonAgent)
+        self.surveyed().filter(|it| !it.is_outdated || it.source == Source::PythonAgent)
+    }
+
+    /// The last survey that has disks. An adoption records only the BMC's list.
+    pub(crate) fn surveyed(&self) -> Option<&Survey> {
+        self.survey.as_deref().filter(|it| it.source != Source::Bmc)
     }
 
     fn identify_protected(&mut self, spec: &NodeSpec, node: &Node) {

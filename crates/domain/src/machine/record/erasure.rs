@@ -3,7 +3,7 @@
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::erasure::ChainedReport;
-use crate::model::node::{PlanKind, Trigger, Verb};
+use crate::model::node::{Node, PlanKind, Trigger, Verb};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Erasures {
@@ -14,7 +14,7 @@ pub(crate) struct Erasures {
 }
 
 impl Erasures {
-    pub(super) fn fold(&mut self, change: &NodeChange<'_>) {
+    pub(super) fn fold(&mut self, node: &Node, change: &NodeChange<'_>) {
         match change.event() {
             Event::ErasureRecorded { .. } => self.last = change.record.erase_report(change.hash),
             Event::ProvisionStateChanged {
@@ -23,6 +23,21 @@ impl Erasures {
             } => self.ordered_by = Some(change.record.actor.clone()),
             Event::ProvisionStateChanged { to, .. } if !to.is_transient() => self.ordered_by = None,
             Event::MachineAccepted { .. } => self.mark_outdated(),
+            Event::PlanStarted { plan }
+                if plan.kind == PlanKind::Deploy && plan.awaits_erasure() =>
+            {
+                self.ordered_by = Some(change.record.actor.clone());
+            }
+            // A deployment goes on after its erasure.
+            Event::StepStarted { index, .. }
+                if node.plan.as_ref().is_some_and(|plan| {
+                    plan.kind == PlanKind::Deploy
+                        && plan.last_erasure().is_some_and(|it| it < *index)
+                }) =>
+            {
+                self.ordered_by = None;
+                self.mark_outdated();
+            }
             Event::PlanStarted { plan }
                 if [PlanKind::Deploy, PlanKind::Adopt, PlanKind::Stage].contains(&plan.kind) =>
             {

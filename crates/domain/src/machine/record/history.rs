@@ -23,7 +23,7 @@ struct Period {
 }
 
 impl History {
-    pub(super) const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 

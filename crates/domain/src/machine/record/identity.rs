@@ -29,6 +29,9 @@ impl Identity {
             Event::IdentityRecorded { identity } => machine.identity = identity.clone(),
             Event::AgentIdentified { identity } => self.of_agent = Some(identity.clone()),
             Event::ModelRecorded { model } => machine.model = Some(model.clone()),
+            Event::BootTokenRuleChanged { is_required } => {
+                machine.requires_boot_token = *is_required
+            }
             Event::BootTokenIssued { token_digest } => {
                 machine.boot_token_digest = Some(token_digest.clone());
             }

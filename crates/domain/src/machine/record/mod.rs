@@ -9,6 +9,7 @@ pub(crate) mod agent;
 pub(crate) mod bmc;
 mod boot_settings;
 mod change;
+mod data;
 pub(crate) mod deployment;
 pub(crate) mod disks;
 mod erasure;
@@ -33,8 +34,9 @@ mod work;
 use std::sync::Arc;
 
 use crate::model::ids::{NodeId, NodeName};
+use crate::model::node::StoredRequest;
 use crate::model::node::{
-    ConfigDrive, DriveSlot, Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState,
+    DriveSlot, Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState,
 };
 use crate::model::{EventHash, Timestamp};
 
@@ -154,9 +156,9 @@ impl NodeRecord {
         self.parts.take_if(|parts| **parts == *Parts::empty());
     }
 
-    pub(crate) fn set_config_drive(&mut self, slot: DriveSlot, drive: ConfigDrive) {
+    pub(crate) fn set_request(&mut self, slot: DriveSlot, request: StoredRequest) {
         let parts = Arc::make_mut(self.parts.get_or_insert_default());
-        parts.set_config_drive(Arc::make_mut(&mut self.node), slot, drive);
+        parts.set_request(Arc::make_mut(&mut self.node), slot, request);
     }
 
     /// Holds the node after a restore, and marks what the machine may no longer have.

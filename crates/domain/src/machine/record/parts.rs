@@ -19,7 +19,9 @@ use super::{bmc, faults, network, source_rights, warnings};
 use crate::machine::{Event, Hold, StoredParts};
 use crate::model::ids::CommandId;
 use crate::model::network::Attachment;
-use crate::model::node::{ConfigDrive, Deployment, DriveSlot, Node, PlanKind, SeenBoot};
+use crate::model::node::{
+    ConfigDrive, Deployment, DriveSlot, Node, PlanKind, SeenBoot, StoredRequest,
+};
 
 /// The private parts of a node's record.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -68,19 +70,21 @@ impl Parts {
         }
     }
 
-    pub(super) fn set_config_drive(
-        &mut self,
-        node: &mut Node,
+    fn deployment_mut<'a>(
+        &'a mut self,
+        node: &'a mut Node,
         slot: DriveSlot,
-        drive: ConfigDrive,
-    ) {
-        let deployment = match slot {
+    ) -> Option<&'a mut Deployment> {
+        match slot {
             DriveSlot::Current => node.deployment.as_deref_mut(),
             DriveSlot::System => self.storage.system.former_deployment_mut(),
             DriveSlot::Earlier => self.inheritance.earlier.as_deref_mut(),
-        };
-        if let Some(deployment) = deployment {
-            deployment.spec.config_drive = Some(drive);
+        }
+    }
+
+    pub(super) fn set_request(&mut self, node: &mut Node, slot: DriveSlot, request: StoredRequest) {
+        if let Some(deployment) = self.deployment_mut(node, slot) {
+            (deployment.spec, deployment.ks_template) = (request.spec, request.ks_template);
         }
     }
 
@@ -126,13 +130,18 @@ impl Parts {
     pub(crate) fn fold_last_subjects(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         super::boot_settings::fold_seen_boot(&mut self.seen_boot, change.event());
         self.identity.fold(node, change);
-        self.erasure.fold(change);
+        self.erasure.fold(node, change);
         hold::fold(&mut self.hold, change);
         self.work.fold(node, change);
         match change.event() {
             Event::NodeAllocated { allocation } => node.allocation = Some(*allocation),
             Event::ConfigDriveResealed { slot, config_drive } => {
-                self.set_config_drive(node, *slot, ConfigDrive::clone(config_drive));
+                if let Some(deployment) = self.deployment_mut(node, *slot) {
+                    deployment.spec.config_drive = Some(ConfigDrive::clone(config_drive));
+                }
+            }
+            Event::RequestResealed { slot, request } => {
+                self.set_request(node, *slot, StoredRequest::clone(request));
             }
             Event::NodeReturned {} => node.allocation = None,
             Event::NodeUpdated { name, spec } => {
@@ -173,7 +182,7 @@ impl Parts {
             root_volume,
             previewed,
         } = disks;
-        let DeploymentParts { root_disk, source_checksum, url_secrets } = deployment;
+        let DeploymentParts { root_disk, left_disk, source_checksum, url_secrets } = deployment;
         StoredParts {
             agent_identity: of_agent,
             revoked_tokens,
@@ -209,6 +218,7 @@ impl Parts {
             previewed_disks: previewed,
             system,
             root_disk,
+            left_disk,
             source_checksum,
             url_secrets,
         }
@@ -241,6 +251,7 @@ impl Parts {
                 system: stored.system,
                 deployment: DeploymentParts {
                     root_disk: stored.root_disk,
+                    left_disk: stored.left_disk,
                     source_checksum: stored.source_checksum,
                     url_secrets: stored.url_secrets,
                 },

@@ -44,6 +44,9 @@ pub struct StoredParts {
     /// The disk that the deployment writes to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) root_disk: Option<Disk>,
+    /// The disk of the system before, if the deployment goes to another.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) left_disk: Option<Box<Disk>>,
     /// The protection entries that name a position, such as `/dev/sdb`, and the disk first seen
     /// there.
     #[serde(skip_serializing_if = "Vec::is_empty")]

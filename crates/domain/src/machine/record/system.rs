@@ -283,6 +283,9 @@ impl System {
         if (is_free && change.completes_erasure(node)) || change.replaces_arrays(node) {
             *self.home_mut() = None;
         }
+        if let (Event::SystemDiskFound { disk }, Some(home)) = (change.event(), self.home_mut()) {
+            home.place = Place::Disk(Disk::clone(disk));
+        }
         let Some(own) = node.deployment.as_ref().filter(|it| it.spec.uses_disks()) else { return };
         // The hints for staging an image do not apply to a later deployment.
         let stages = node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Stage);

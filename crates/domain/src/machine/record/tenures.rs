@@ -34,6 +34,9 @@ pub(crate) struct Tenures {
     /// because its deploy interface is `noop`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_cleaning_due: bool,
+    /// The tenure of the last staged image, until a deployment uses it or all data is erased.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) staged: Option<Tenure>,
 }
 
 fn to_pairs<S: Serializer>(labels: &BTreeMap<Item, Label>, to: S) -> Result<S::Ok, S::Error> {
@@ -86,7 +89,7 @@ impl Tenures {
         }
     }
 
-    fn add(&mut self, item: Item, label: &Label) {
+    pub(super) fn add(&mut self, item: Item, label: &Label) {
         let both = self.label(&item).iter().chain(label.iter()).collect();
         self.set(item, both);
     }
@@ -101,7 +104,11 @@ impl Tenures {
         let current = Tenure::of(&node.spec);
         self.fold_history(node, &current, change);
         self.fold_disks(node, &current, change);
+        self.fold_data(node, &current, change);
         match change.event() {
+            Event::NodeLabelled { items, tenure: Some(user) } if *items == [Item::Data] => {
+                self.add(Item::Data, &user.clone().into());
+            }
             Event::NodeLabelled { items, tenure } => {
                 let label = tenure.clone().map(Label::from);
                 for item in items {
@@ -212,7 +219,8 @@ impl Tenures {
         };
         let is_in_events = |item: &Item| match item {
             Item::Plan => node.current_step().is_some_and(|it| !is_routine(it.0.kind)),
-            Item::Disks | Item::Preparation | Item::Error | Item::ManagementError => false,
+            Item::Disks | Item::Data | Item::Preparation => false,
+            Item::Error | Item::ManagementError => false,
             Item::Switchport(_) | Item::Volume(_) | Item::Allocation => false,
             _ => true,
         };
@@ -292,10 +300,7 @@ fn opens_disks(node: &Node, change: &NodeChange<'_>) -> bool {
         }
         // The site has chosen not to clean. Staging also ends in this state, and erases nothing.
         Event::ProvisionStateChanged { to: Available, trigger: Trigger::Done, .. } => {
-            let staging = node.plan.as_ref().filter(|it| it.kind == PlanKind::Stage);
-            let is_staged = staging.and_then(|it| it.steps.last()).is_some_and(|it| {
-                matches!(it.status, StepStatus::Done { finished_at, .. } if finished_at == change.at())
-            });
+            let is_staged = change.finished_plan(node) == Some(PlanKind::Stage);
             !(is_staged || has_medium || may_be_running(node))
         }
         _ => false,

@@ -126,10 +126,7 @@ impl State {
             (Some(AllocationCondition::Is(wanted)), own) if own != Some(wanted) => {
                 Err(Unmet::OtherNode(self.allocation_label(wanted)))
             }
-            (Some(AllocationCondition::Is(wanted)), _)
-                if self.has_foreign_allocation(node)
-                    && self.user_of(node) == node.spec.tenant() =>
-            {
+            (Some(AllocationCondition::Is(wanted)), _) if self.has_stale_allocation(node) => {
                 Err(Unmet::OtherProject(self.allocation_label(wanted)))
             }
             _ => Ok(()),

@@ -27,6 +27,17 @@ impl State {
             || !self.erase_policy(node).is_ok_and(|it| it.minimum_level.is_none())
     }
 
+    /// Whether the settings ask for a full erasure in every cleaning, whoever gets the machine.
+    pub(crate) fn always_erases_all_data(&self, node: &Node) -> bool {
+        self.cleaning.overwrites(self.erases_all_data(node))
+    }
+
+    /// False if the node or the site has turned automated cleaning off, or all of its steps.
+    pub(crate) fn cleans_automatically(&self, node: &Node) -> bool {
+        node.spec.automated_clean.unwrap_or_else(|| self.automated_clean())
+            && self.has_cleaning_steps(node)
+    }
+
     /// The reason why automated cleaning would not follow the node's erase level or runbook.
     #[must_use]
     pub fn cleaning_problem(&self, node: &Node) -> Option<String> {
@@ -48,7 +59,8 @@ impl State {
 
     /// The plan of automated cleaning: the erase steps that the runbook lacks, then the runbook.
     pub(crate) fn cleaning_plan(&self, id: PlanId, node: &Node) -> Plan {
-        let mut plan = Plan::clean_by(id, self.cleaning, self.erases_all_data(node));
+        let erases_all = self.erases_all_data(node) || self.cleaning_changes_tenant(node);
+        let mut plan = Plan::clean_by(id, self.cleaning, erases_all);
         let steps = self.runbook_steps(node).unwrap_or_default();
         plan.steps.retain(|planned| !steps.contains(&planned.step));
         let end = plan.steps.len() - 1;
@@ -153,9 +165,8 @@ pub(crate) fn is_cleaned(state: &State, node: &Node) -> bool {
     let is_managed_externally = [interface_of(node), node.spec.deploy_interface()]
         .iter()
         .all(|interface| *interface == DeployInterface::Noop);
-    node.spec.automated_clean.unwrap_or_else(|| state.automated_clean())
-        && (!is_managed_externally || state.tenures(node).is_cleaning_due)
-        && state.has_cleaning_steps(node)
+    (!is_managed_externally || state.tenures(node).is_cleaning_due)
+        && state.cleans_automatically(node)
 }
 
 /// The deploy interface of the node's deployment, or else of the node.

@@ -33,6 +33,14 @@ impl State {
         }
     }
 
+    /// The ids of the images that a rebuild would write again.
+    #[must_use]
+    pub fn deployed_images(&self) -> BTreeSet<&str> {
+        self.nodes()
+            .filter_map(|node| Some(&*node.deployment.as_ref()?.image.as_ref()?.id))
+            .collect()
+    }
+
     /// The id and digest algorithm of each image that a deployment or rollout has without its
     /// digest.
     #[must_use]

@@ -42,7 +42,7 @@ impl State {
     /// The last survey, even if the volumes have changed since.
     #[must_use]
     pub fn remaining_survey(&self, node: NodeId) -> Option<&Survey> {
-        self.storage(node).disks.survey.as_deref()
+        self.storage(node).disks.surveyed()
     }
 
     /// The disks of earlier surveys that the last one lacks.
@@ -119,6 +119,14 @@ impl State {
     #[must_use]
     pub fn former_disk(&self, node: &Node) -> Option<Disk> {
         self.storage(node.id).system.former_disk().cloned()
+    }
+
+    /// The disk of the system before the node's deployment, which must not boot again. It may be
+    /// the disk that the deployment writes.
+    #[must_use]
+    pub fn left_disk(&self, node: &Node) -> Option<Disk> {
+        let recorded = self.storage(node.id).deployment.left_disk.as_deref();
+        recorded.cloned().or_else(|| self.former_disk(node)).filter(|_| !node.is_staging())
     }
 
     /// The node's disk policy. An entry that names a position also describes the disk that was

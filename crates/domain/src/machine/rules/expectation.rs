@@ -13,7 +13,7 @@ pub(crate) fn plans_of(state: &State, node: &Node) -> Vec<Plan> {
     let Some((plan, ..)) = node.current_step() else { return Vec::new() };
     let cleans = plan.kind == PlanKind::Undeploy && is_cleaned(state, node);
     let cleaning = cleans.then(|| state.cleaning_plan(plan.id, node));
-    let pending = node.pending_deployment().map(|it| Plan::deploy(it.id, &it.spec));
+    let pending = node.pending_deployment().map(|it| state.deploy_plan(it.id, node, &it.spec));
     let mut plans: Vec<_> = [plan.clone()].into_iter().chain(cleaning).chain(pending).collect();
     plans.iter_mut().for_each(|plan| add_network_steps(state, node, plan));
     plans

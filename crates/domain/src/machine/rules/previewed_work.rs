@@ -8,7 +8,7 @@ use super::expectation::plans_of;
 use crate::machine::{Event, State, Subject};
 use crate::model::node::{DiskPolicy, Node, PlanKind, Step, StepStatus};
 use crate::model::order::PreviewedWork;
-use crate::model::secret::is_secret_key;
+use crate::model::secret::{is_secret_in, is_secret_key};
 use crate::model::{Problem, Reason};
 
 pub(crate) fn digest(value: &Value) -> String {
@@ -19,9 +19,9 @@ pub(crate) fn digest(value: &Value) -> String {
 fn without_secrets(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
-            let fields = fields.into_iter().map(|(key, value)| {
-                let value = if is_secret_key(&key) { Value::Null } else { without_secrets(value) };
-                (key, value)
+            let fields = fields.iter().map(|(key, value)| {
+                let is_secret = is_secret_key(key) || is_secret_in(&fields, key);
+                (key.clone(), if is_secret { Value::Null } else { without_secrets(value.clone()) })
             });
             Value::Object(fields.collect())
         }
@@ -58,7 +58,14 @@ fn read(state: &State, node: &Node, pending: bool) -> (PreviewedWork, bool) {
     let plans = plans_of(state, node);
     let steps = plans.iter().flat_map(|plan| &plan.steps);
     let steps = steps.filter(|it| !pending || it.status == StepStatus::Pending).map(|it| &it.step);
+    // A lease can end at any moment. The erasure for that destroys nothing that a cleaning leaves usable.
+    let is_for_tenant = |step: &Step| {
+        *step == Step::EraseDevices
+            && plans.first().is_some_and(|it| it.kind == PlanKind::Undeploy)
+            && !state.always_erases_all_data(node)
+    };
     let steps: Vec<_> = steps
+        .filter(|step| !is_for_tenant(step))
         .filter(|step| step.may_write() || (step.asked().is_some() && step.network().is_none()))
         .collect();
     let policy = DiskPolicy::of(&node.spec).unwrap_or_default();

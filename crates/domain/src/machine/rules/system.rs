@@ -5,7 +5,7 @@ use crate::machine::record::Storage;
 use crate::machine::{BootSettings, State};
 use crate::model::ids::NodeId;
 use crate::model::node::{Deployment, Disk, Node, Plan, ProvisionState};
-use crate::model::{Reason, Topic};
+use crate::model::{Cause, Reason, Topic};
 
 /// A system that no step has begun to overwrite.
 #[derive(Debug, Clone, Copy)]
@@ -27,6 +27,22 @@ impl State {
     #[must_use]
     pub fn system<'a>(&'a self, node: &'a Node) -> Option<System<'a>> {
         self.storage(node.id).intact(node)
+    }
+
+    /// Why an order for several nodes must not stop or erase this one: a cause, and a predicate that
+    /// rollouts store.
+    pub(crate) fn set_aside(
+        &self,
+        node: &Node,
+        includes_protected: bool,
+    ) -> Option<(Cause, &'static str)> {
+        if node.spec.protected.is_some() && !includes_protected {
+            return Some((Cause::NodeProtected, "is protected"));
+        }
+        let is_unrecorded =
+            node.deployment.is_none() || node.provision.state == ProvisionState::AdoptFailed;
+        (is_unrecorded && self.system(node).is_some())
+            .then_some((Cause::SystemNotAdopted, "has a system whose adoption has failed"))
     }
 
     /// Whether `abort` returns the node to `active`, with the deployment that it had there.

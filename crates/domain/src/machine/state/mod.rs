@@ -1,8 +1,8 @@
 //! The replicated state, and the one way to change it.
 
-mod config_drives;
 mod nodes;
 mod part;
+mod requests;
 mod stored;
 
 pub use self::part::{Change, Gap};

@@ -19,6 +19,7 @@ pub(super) fn convert(old: Old<'_>) -> Storage {
             .root_disk
             .clone()
             .or_else(|| recorded.written_disk(old.node, old.level)),
+        left_disk: None,
         source_checksum: recorded.source_checksum.clone(),
         url_secrets: recorded.url_secrets.clone(),
     };

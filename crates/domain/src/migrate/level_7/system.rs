@@ -232,7 +232,7 @@ impl System {
                 self.root_disk = None;
                 self.keeps_root_disk = false;
             }
-            (Event::RootDiskChosen { disk, is_kept }, _) => {
+            (Event::RootDiskChosen { disk, is_kept, .. }, _) => {
                 self.root_disk = Some(Disk::clone(disk));
                 self.keeps_root_disk = *is_kept;
             }

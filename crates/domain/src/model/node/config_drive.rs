@@ -44,6 +44,15 @@ pub struct ConfigDriveFile {
 }
 
 impl ConfigDrive {
+    /// Whether it has keys, a password, or data that may set up an account.
+    #[must_use]
+    pub fn may_give_login(&self) -> bool {
+        ["public_keys", "keys", "admin_pass"].iter().any(|it| self.meta_data.contains_key(*it))
+            || self.user_data.is_some()
+            || self.vendor_data.is_some()
+            || !self.files.is_empty()
+    }
+
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let files_bytes = self.files.iter().map(|file| file.file_content.len() / 4 * 3).sum();
         let size_bytes = self.documents_bytes().max(files_bytes);

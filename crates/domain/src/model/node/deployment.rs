@@ -86,14 +86,10 @@ impl Deployment {
     /// Whether this kickstart template says which disks it uses, and no hint overrides it. A site's
     /// template is for all nodes, so only its `ignoredisk` counts.
     pub(crate) fn leaves_disks_to(&self, template: &str) -> bool {
-        const PLACEMENTS: [&str; 7] =
-            ["--ondisk", "--ondrive", "--onpart", "--usepart", "--drives", "%include", "raid "];
         let Some(installation) = &self.spec.installation else { return false };
-        let mut lines = template.lines().map(str::trim_start).filter(|it| !it.starts_with('#'));
-        let is_placement = |line: &str| PLACEMENTS.iter().any(|it| line.contains(it));
         let is_own = installation.ks_template.is_some();
         self.spec.root_device.is_empty()
-            && lines.any(|it| it.starts_with("ignoredisk") || (is_own && is_placement(it)))
+            && super::kickstart_facts(template).any(|it| is_own || it == "ignoredisk")
     }
 }
 

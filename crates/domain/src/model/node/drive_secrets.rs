@@ -6,10 +6,10 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::ConfigDrive;
+use super::{ChangeText, ConfigDrive, DeploymentSpec};
 use crate::model::ids::{NodeId, RolloutId};
 use crate::model::json::JsonMap;
-use crate::model::secret::SEALED_PREFIX;
+use crate::model::secret::{Private, SEALED_PREFIX};
 
 /// The only key of a sealed JSON document.
 const SEALED_DOCUMENT: &str = "sealed";
@@ -27,7 +27,30 @@ pub enum DriveSlot {
     Earlier,
 }
 
-/// The place of a recorded config drive. The names are stored.
+/// The parts of a recorded deployment or a rollout that can have sealed values. The names are stored.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct StoredRequest {
+    /// The request.
+    pub spec: DeploymentSpec,
+    /// The kickstart template that a conductor has loaded for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ks_template: Option<String>,
+    /// The URL of a rollout's health check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health_url: Option<String>,
+}
+
+impl StoredRequest {
+    /// Visits its private texts.
+    pub fn change_private(&mut self, change: ChangeText<'_>) {
+        self.spec.change_private(change);
+        self.ks_template.iter_mut().for_each(|it| change(Private::Kickstart, it));
+        self.health_url.iter_mut().for_each(|it| change(Private::Url, it));
+    }
+}
+
+/// The place of a recorded request. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DriveHolder {

@@ -19,7 +19,7 @@ const BYTES_MAX: usize = 1024;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(transparent)]
-pub struct KernelArguments(String);
+pub struct KernelArguments(pub(super) String);
 
 impl KernelArguments {
     /// The arguments as one line, without leading or trailing white space.

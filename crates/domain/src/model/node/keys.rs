@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use super::{NodeSpec, capabilities};
+use super::{NodeSpec, capabilities, safety_key_like};
 use crate::model::json::{JsonMap, parse_bool, text_of};
 use crate::model::network::is_network_key;
 
@@ -17,12 +17,6 @@ const NEAR_MISS_CHARACTERS_MIN: usize = 8;
 
 /// Maximum edit distance at which a key counts as a misspelling of a known one.
 const NEAR_MISS_EDITS_MAX: usize = 2;
-
-/// The properties that keep data safe. They are reported even in `extra`.
-const DISK_KEYS: [&str; 3] = ["skip_block_devices", "root_device", "erase_block_devices"];
-
-/// The fields of a node that keep data safe, which are easily taken for keys.
-const SAFETY_FIELDS: [&str; 2] = ["automated_clean", "protected"];
 
 /// The level of support for a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,29 +159,24 @@ pub(crate) fn key_findings(spec: &NodeSpec) -> Vec<KeyFinding> {
     problems
 }
 
-/// The keys that have no effect in their section, and that probably belong in another.
+/// The keys that have no effect in their section, and that probably belong in another. Operators keep
+/// notes of any name in `extra`.
 pub(crate) fn misplaced_keys(spec: &NodeSpec) -> Vec<String> {
     let sections = [
         ("driver_info", &spec.driver_info),
         ("instance_info", &spec.instance_info),
         ("properties", &spec.properties),
-        ("extra", &spec.extra),
     ];
-    let is_unknown =
-        |section, name| row(section, name).is_none() && nearest(section, name).is_none();
+    let is_unknown = |section, name| {
+        !is_known(section, name)
+            && nearest(section, name).is_none()
+            && safety_key_like(name).is_none()
+    };
     let mut found = Vec::new();
     for (section, map) in sections {
         for name in map.keys().filter(|it| is_unknown(section, it)) {
-            if SAFETY_FIELDS.contains(&name.as_str()) {
-                found.push(format!(
-                    "{section}.{name} has no effect; did you mean the field {name}?"
-                ));
-                continue;
-            }
-            // Operators keep notes of any name in `extra`.
-            let is_wanted = |key: &&Key| section != "extra" || DISK_KEYS.contains(&key.name);
             let others = ["properties", "driver_info", "instance_info", "capabilities"].into_iter();
-            let Some(key) = others.filter_map(|other| nearest(other, name)).find(is_wanted) else {
+            let Some(key) = others.filter_map(|other| nearest(other, name)).next() else {
                 continue;
             };
             let right = match key.section {
@@ -198,6 +187,11 @@ pub(crate) fn misplaced_keys(spec: &NodeSpec) -> Vec<String> {
         }
     }
     found
+}
+
+/// Whether the key has a meaning in this section.
+pub(super) fn is_known(section: &str, name: &str) -> bool {
+    row(section, name).is_some()
 }
 
 /// The row of a key, by its name or else by its longest prefix.
@@ -225,6 +219,7 @@ fn defect(section: &str, name: &str, value: &Value) -> Option<Defect> {
     match row(section, name) {
         Some(key) => (key.support == Support::Unsupported && !key.is_harmless(value))
             .then(|| Defect::Unsupported { note: key.note.trim_end_matches('.') }),
+        None if safety_key_like(name).is_some() => None,
         None => nearest(section, name).map(|key| Defect::Misspelt { meant: key.name }),
     }
 }
@@ -273,12 +268,12 @@ mod tests {
 
     #[test]
     fn key_problems_suggests_known_key_for_misspelling() {
-        let found = problems(&json!({"redfish_adress": "x"}), &json!({"skip_block_device": []}));
+        let found = problems(&json!({"redfish_adress": "x"}), &json!({"expected_disk": 2}));
         assert_eq!(
             found,
             [
                 "driver_info.redfish_adress is not a known key; did you mean redfish_address?",
-                "properties.skip_block_device is not a known key; did you mean skip_block_devices?",
+                "properties.expected_disk is not a known key; did you mean expected_disks?",
             ]
         );
     }

@@ -13,6 +13,9 @@ pub struct Machine {
     pub identity: SystemIdentity,
     /// SHA-256 of the token in the virtual media of the last agent boot, in hexadecimal.
     pub boot_token_digest: Option<String>,
+    /// Whether that token is in the ISO that the machine boots, so that a lookup needs it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub requires_boot_token: bool,
     /// The reason that an agent's lookup could not be resolved to this node. Cleared when an agent
     /// binds, a plan starts or the node is updated.
     pub lookup_conflict: Option<String>,
@@ -199,6 +202,8 @@ pub enum MachineFact {
     Identity(SystemIdentity),
     /// SHA-256 of the token that the machine's virtual media is about to carry.
     BootToken(String),
+    /// Whether the agent of the next boot finds that token in its ISO.
+    BootTokenRequired(bool),
     /// The boot mode.
     BootMode(BootMode, BootChangeCause),
     /// Whether Secure Boot is enabled.
@@ -218,6 +223,7 @@ impl MachineFact {
         match self {
             Self::Identity(identity) => machine.identity != *identity,
             Self::BootToken(digest) => machine.boot_token_digest.as_ref() != Some(digest),
+            Self::BootTokenRequired(is_required) => machine.requires_boot_token != *is_required,
             Self::BootMode(mode, _) => machine.boot_mode != Some(*mode),
             Self::SecureBoot(enabled, _) => machine.secure_boot != Some(*enabled),
             Self::Model(model) => machine.model.as_ref() != Some(model),

@@ -32,12 +32,14 @@ mod offered_step;
 mod partitions;
 mod plan;
 mod power;
+mod private_texts;
 mod provision_state;
 mod raid;
 mod raid_layout;
 mod read_back;
 mod request;
 mod requested_step;
+mod safety_keys;
 mod spec;
 mod standby;
 mod static_network;
@@ -68,6 +70,7 @@ pub use deploy_interface::DeployInterface;
 pub use deployment::{Deployment, DeploymentSpec, KernelAndRamdisk, WriteReport};
 pub use disk_hint::DiskHints;
 pub use disk_policy::DiskPolicy;
+pub use drive_secrets::StoredRequest;
 pub use drive_secrets::{DriveHolder, DriveSlot};
 pub use firmware::{Firmware, FirmwareComponent, FirmwareImage, FirmwareStep};
 pub use firmware_expectation::FirmwareExpectation;
@@ -104,6 +107,10 @@ pub use plan::{
 };
 pub(crate) use power::POWER_CHANGE_LIMIT;
 pub use power::{BootOnce, Power, PowerCause, PowerRequest, PowerState, PowerTarget};
+pub use private_texts::{
+    ChangeText, ReadText, change_private_map, change_private_value, kickstart_facts,
+    read_private_map, read_private_value,
+};
 pub use provision_state::{ProvisionState, TRANSITIONS, Transition, Trigger, Verb};
 pub use raid::{LogicalDisk, Max, RaidArray, RaidConfig, RaidController, RaidLevel, RaidSize};
 pub use raid_layout::{RaidEntry, RaidError, RaidKind, RaidLayout};
@@ -113,6 +120,7 @@ pub use requested_step::{
     STEP_LIMIT_SECONDS_MAX, UniversalStep, check_clean_steps, check_service_steps,
 };
 pub(crate) use requested_step::{check_agent_steps, check_template_steps};
+pub use safety_keys::safety_key_like;
 pub use spec::{FieldChange, NodeSpec};
 pub use standby::{EarlyBoot, IdleAgent};
 pub use static_network::{StaticNetwork, drive_network_problem};
@@ -315,7 +323,7 @@ impl Node {
             matches!(planned.step, Step::BootInstance | Step::BootRamdisk | Step::WaitForBoot(_))
         };
         self.deployment.as_ref().is_some_and(|it| {
-            it.id == deployment && it.spec.boot_timeout_seconds.is_some() && it.addresses.is_none()
+            it.id == deployment && self.asks_for_boot_report() && it.addresses.is_none()
         }) && self.current_step().is_some_and(is_started)
     }
 
@@ -342,13 +350,19 @@ impl Node {
     /// The node's `network_data`, for its config drive.
     ///
     /// # Errors
-    /// [`Invalid`] if it has none.
+    /// [`Invalid`] if it has none, or has no form that cloud-init can use.
     pub fn own_network_data(&self) -> Result<JsonMap, Invalid> {
         if self.spec.network_data.is_empty() {
             let reason = format!("is given, but node {} has no network_data; set it", self.label());
             return Err(Invalid::new("node_network_data", "true", reason));
         }
-        Ok(self.spec.network_data.clone())
+        let document = static_network::for_cloud_init(&self.spec.network_data);
+        let Some(problem) = drive_network_problem(&document) else { return Ok(document) };
+        let reason = format!(
+            "is given, but cloud-init cannot use the network_data of node {}: it {problem}",
+            self.label()
+        );
+        Err(Invalid::new("node_network_data", "true", reason))
     }
 
     /// The deployment that starts when the cleaning in progress ends.
@@ -356,6 +370,31 @@ impl Node {
     pub fn pending_deployment(&self) -> Option<&Deployment> {
         let (plan, ..) = self.current_step()?;
         self.deployment.as_deref().filter(|_| plan.kind == PlanKind::Clean)
+    }
+
+    /// Whether the deployment would use the image that is staged on the machine.
+    pub(crate) fn has_staged(&self, spec: &DeploymentSpec) -> bool {
+        let sources = self.machine.staged.as_ref().zip(spec.image.as_ref());
+        // A signature changes with each request, and may be sealed.
+        let place = |url: &str| url.split('?').next().map(str::to_owned);
+        sources.is_some_and(|(staged, image)| place(&staged.source) == place(&image.source))
+    }
+
+    /// Whether the node's deployment asks its system for a boot report: at its caller's request, or
+    /// as the canary of a rollout.
+    #[must_use]
+    pub fn asks_for_boot_report(&self) -> bool {
+        self.deployment.as_ref().is_some_and(|it| it.spec.boot_timeout_seconds.is_some())
+            || self.is_canary()
+    }
+
+    /// Whether the last plan waits for a boot that its deployment has not asked for. That wait never
+    /// fails the deployment.
+    #[must_use]
+    pub fn is_canary(&self) -> bool {
+        let mut steps = self.plan.iter().flat_map(|it| &it.steps);
+        steps.any(|it| matches!(it.step, Step::WaitForBoot(_)))
+            && self.deployment.as_ref().is_some_and(|it| it.spec.boot_timeout_seconds.is_none())
     }
 
     /// Whether the node can be allocated.

@@ -193,6 +193,29 @@ impl Plan {
         Self::sorted(id, PlanKind::Deploy, steps)
     }
 
+    /// Makes a deployment erase all data before its other steps can read any. One that has no agent
+    /// boots it for that.
+    pub(crate) fn erase_first(&mut self) {
+        let at = |step| PlannedStep {
+            priority: Some(Step::Deploy.priority()),
+            ..PlannedStep::new(step)
+        };
+        if let Some(boot) = self.steps.iter().position(|it| it.step == Step::Deploy) {
+            return self.steps.insert(boot + 1, at(Step::EraseDevices));
+        }
+        let earlier = self.steps.iter().take_while(|it| it.priority() > Step::Deploy.priority());
+        let start = earlier.count();
+        let steps = [Step::Deploy, Step::EraseDevices, Step::TearDownService];
+        self.steps.splice(start..start, steps.map(at));
+    }
+
+    /// Whether it has a full erasure that has not succeeded yet.
+    #[must_use]
+    pub fn awaits_erasure(&self) -> bool {
+        let mut erasures = self.steps.iter().filter(|it| it.step == Step::EraseDevices);
+        erasures.any(|it| !matches!(it.status, StepStatus::Done { .. }))
+    }
+
     /// Writes an image, except for its partition tables.
     #[must_use]
     pub fn stage(id: PlanId) -> Self {

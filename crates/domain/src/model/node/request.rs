@@ -38,14 +38,20 @@ impl DeploymentSpec {
         self.config_drive.as_ref().map_or(Ok(()), ConfigDrive::check)
     }
 
+    /// False for the interfaces that describe a system which something else has installed.
+    pub(crate) fn installs_system(&self) -> bool {
+        ![DeployInterface::Noop, DeployInterface::Fake].contains(&self.deploy_interface)
+    }
+
+    pub(crate) fn boots_system(&self) -> bool {
+        self.installs_system() && self.request_for(&super::Step::BootInstance).is_none()
+    }
+
     fn check_boot_timeout(&self) -> Result<(), Invalid> {
         let Some(seconds) = self.boot_timeout_seconds else { return Ok(()) };
         let refuse =
             |reason| Err(Invalid::new("boot_timeout_seconds", &seconds.to_string(), reason));
-        let boots_nothing = [DeployInterface::Noop, DeployInterface::Fake]
-            .contains(&self.deploy_interface)
-            || self.request_for(&super::Step::BootInstance).is_some();
-        if boots_nothing {
+        if !self.boots_system() {
             return refuse("is given, but this deployment boots no system");
         }
         if (1..=24 * 3600).contains(&seconds) {

@@ -10,6 +10,7 @@ use super::step::own_steps;
 use super::{DeployInterface, DeploymentSpec, FirmwareStep, Step};
 use crate::model::Invalid;
 use crate::model::json::JsonMap;
+use crate::model::secret::unsealed_bytes;
 
 /// Maximum number of steps in one request.
 pub const REQUESTED_STEPS_MAX: usize = 64;
@@ -162,7 +163,7 @@ impl RequestedStep {
             );
             return Err(Invalid::new("step", &self.step, reason));
         }
-        let bytes = serde_json::to_vec(&self.args).map_or(usize::MAX, |json| json.len());
+        let bytes = serde_json::to_string(&self.args).map_or(usize::MAX, |it| unsealed_bytes(&it));
         if bytes > STEP_ARGS_BYTES_MAX {
             let reason = format!("are larger than {STEP_ARGS_BYTES_MAX} bytes");
             return Err(Invalid::new("args", &format!("{bytes} bytes"), reason));

@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 pub use self::document::drive_network_problem;
+pub(super) use self::document::for_cloud_init;
 use self::links::{GivenLink, Links};
 use crate::model::Invalid;
 use crate::model::json::JsonMap;

@@ -12,4 +12,4 @@ pub use self::expectation::{Expectation, PreviewedWork};
 pub(crate) use self::expectation::{ExpectedDisks, ExpectedMachine, ExpectedOccupant};
 pub(crate) use self::private::{PRIVATE_PARTS, is_signed};
 pub use self::request::{ImageRequest, InstallerRequest, PartitionRequest, SourceRequest};
-pub use self::terms::{AllocationCondition, Part, Terms};
+pub use self::terms::{AllocationCondition, Part, Selection, Terms};

@@ -71,10 +71,21 @@ pub struct Terms {
     /// Whether the deployed system is started by kexec where it can be.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub kexec: bool,
+    /// Set for a rollout whose nodes a selector has chosen. It skips those that were set aside.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selection: Option<Selection>,
     /// The options of a new rollout. Its schedule records them.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub rollout: Option<Box<RolloutOptions>>,
+}
+
+/// What the selector of a rollout has asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Selection {
+    /// Whether it has a condition on `protected`.
+    pub includes_protected: bool,
 }
 
 /// A condition on the allocation of an order's node.

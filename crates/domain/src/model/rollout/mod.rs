@@ -21,6 +21,12 @@ use crate::model::ids::{NodeId, PlanId, RolloutId};
 pub use schedule::{Group, KeyLimit, RolloutOptions, Schedule, Turns};
 pub use spec::{HealthCheck, HealthCheckKind, IN_FLIGHT_MAX, Limits, NODES_MAX, RolloutSpec};
 
+/// The reason for skipping a node that needs nothing. The text is stored format.
+pub(crate) const NO_DRIFT: &str = "has no drift";
+
+/// The start of the reason for skipping a node at a client's request. The text is stored format.
+pub const ON_REQUEST: &str = "on request";
+
 /// A rollout and its progress.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Rollout {

@@ -107,6 +107,31 @@ impl RolloutSpec {
         Self { name, verb: Verb::Service, deployment, limits, health_check }
     }
 
+    /// The URL of its health check, if it has one.
+    #[must_use]
+    pub fn health_url(&self) -> Option<&String> {
+        if let HealthCheckKind::Url(url) = &self.health_check.as_ref()?.kind {
+            Some(url)
+        } else {
+            None
+        }
+    }
+
+    /// [`Self::health_url`], to seal or open it.
+    pub fn health_url_mut(&mut self) -> Option<&mut String> {
+        if let HealthCheckKind::Url(url) = &mut self.health_check.as_mut()?.kind {
+            Some(url)
+        } else {
+            None
+        }
+    }
+
+    /// Whether a canary's boot report stands in for a health check.
+    #[must_use]
+    pub fn tests_boot(&self) -> bool {
+        self.verb == Verb::Rebuild && self.health_check.is_none() && self.limits.canary > 0
+    }
+
     /// Whether the rollout runs runbooks, and deploys nothing.
     #[must_use]
     pub fn runs_runbooks(&self) -> bool {
@@ -134,15 +159,11 @@ impl RolloutSpec {
 impl Limits {
     fn check(self) -> Result<(), Invalid> {
         let rules = [
-            ("canary", self.canary, 1, u32::MAX),
             ("max_in_flight", self.max_in_flight, 1, IN_FLIGHT_MAX),
             ("max_failed_percent", self.max_failed_percent, 0, 100),
         ];
         let broken = rules.into_iter().find(|(_, value, min, max)| value < min || value > max);
         match broken {
-            Some((field, value, min, u32::MAX)) => {
-                Err(Invalid::new(field, &value.to_string(), format!("is less than {min}")))
-            }
             Some((field, value, min, max)) => {
                 let reason = format!("is not between {min} and {max}");
                 Err(Invalid::new(field, &value.to_string(), reason))
@@ -197,7 +218,8 @@ fn check_command(name: &str) -> Result<(), Invalid> {
 
 impl HealthCheckKind {
     /// The check for one node, with the URL's placeholders filled in.
-    pub(crate) fn of(&self, node: &Node) -> Self {
+    #[must_use]
+    pub fn of(&self, node: &Node) -> Self {
         match self {
             Self::Url(url) => {
                 let url = url.replace("{name}", &node.label());

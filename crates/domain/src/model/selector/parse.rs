@@ -105,7 +105,7 @@ impl<'a> Parser<'a> {
             (Operator::Equals, _) => vec![self.value(&key, ",", is_negated)?],
             (Operator::In, _) => self.list(&key, is_negated)?,
         };
-        if key == NodeKey::Field(Field::Allocated) && values == ["any"] {
+        if matches!(key, NodeKey::Field(Field::Allocated | Field::Protected)) && values == ["any"] {
             values = vec!["true".into(), "false".into()];
         }
         if let NodeKey::Field(field) = key {

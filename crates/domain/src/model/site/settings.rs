@@ -102,7 +102,7 @@ macro_rules! settings {
                 if let Kind::Number(min, max) = $kind {
                     values.extend([min.to_string(), max.to_string()]);
                 }
-                for value in values.iter().filter(|value| *value != OFF) {
+                for value in values.iter().filter(|value| *value != OFF && !value.is_empty()) {
                     assert!($name.parse(value).is_some(), "{} = {value}", $key);
                 }
             )+
@@ -123,8 +123,8 @@ settings! {
     AUTOMATED_CLEAN<bool>: "automated_clean" = "true", Kind::Boolean;
     /// The default for new nodes: whether cleaning erases all data.
     ERASE_DEVICES<bool>: "erase_devices" = "false", Kind::Boolean;
-    /// Above 0, cleaning erases all data on all nodes, with this priority.
-    ERASE_PRIORITY<u32>: "deploy.erase_devices_priority" = "0", Kind::Number(0, u32::MAX);
+    /// Above 0, every cleaning erases all data; with 0, none does. Unless set, a change of tenant does.
+    ERASE_PRIORITY<u32>: "deploy.erase_devices_priority" = "", Kind::Number(0, u32::MAX);
     /// The priority with which cleaning erases metadata; 0 disables that.
     METADATA_PRIORITY<u32>: "deploy.erase_devices_metadata_priority" = "99", Kind::Number(0, u32::MAX);
     /// With `clear` or `purge`, cleaning erases all data, and fails below that level.
@@ -166,13 +166,13 @@ settings! {
     /// Whether serial consoles are recorded while an agent or installer runs.
     RECORD_CONSOLES<bool>: "record_consoles" = "false", Kind::Boolean;
     /// Whether config drives are sealed before they are stored, as BMC passwords are.
-    SEAL_CONFIG_DRIVES<bool>: "seal_config_drives" = "false", Kind::Boolean;
+    SEAL_CONFIG_DRIVES<bool>: "seal_config_drives" = "true", Kind::Boolean;
     /// Whether nodes without `driver_info.observe_only` are only read, and refuse operations.
     OBSERVE_ONLY<bool>: "observe_only" = "false", Kind::Boolean;
     /// Whether a flapping BMC's reading is recorded only once it is stable.
-    DAMP_FLAPPING<bool>: "damp_flapping_bmcs" = "false", Kind::Boolean;
+    DAMP_FLAPPING<bool>: "damp_flapping_bmcs" = "true", Kind::Boolean;
     /// Whether allocations skip the nodes whose BMC last reported critical health.
-    EXCLUDE_CRITICAL<bool>: "allocations.exclude_critical_health" = "false", Kind::Boolean;
+    EXCLUDE_CRITICAL<bool>: "allocations.exclude_critical_health" = "true", Kind::Boolean;
     /// The hardware type of nodes that are created for unknown machines.
     DISCOVERY_DRIVER<String>: "discovery_driver" = OFF, Kind::Driver;
     /// Published events are deleted after this many days.
@@ -244,7 +244,7 @@ settings! {
     /// The number of backups that each host keeps.
     BACKUP_KEEP<usize>: "backup.keep" = "5", Kind::Number(1, 10_000);
     /// Whether scheduled backups are compressed.
-    BACKUP_COMPRESS<bool>: "backup.compress" = "false", Kind::Boolean;
+    BACKUP_COMPRESS<bool>: "backup.compress" = "true", Kind::Boolean;
     /// The S3 location to which each host copies its backups, as https://HOST/BUCKET/PREFIX.
     BACKUP_S3_URL<String>: "backup.s3_url" = OFF, Kind::Bucket;
     /// The region of that bucket.
@@ -289,8 +289,7 @@ settings! {
 
 /// The settings that bound a host's storage. A new site gets them, and `doctor` recommends them to
 /// an older one.
-pub const FOR_NEW_SITES: [(&str, &str); 3] =
-    [(BACKUP_COMPRESS.name, "true"), (NATS_LIMIT.name, "1024"), (DAMP_FLAPPING.name, "true")];
+pub const FOR_NEW_SITES: [(&str, &str); 1] = [(NATS_LIMIT.name, "1024")];
 
 /// The key of a network's VLAN. The tenant's network has none.
 pub(crate) const fn vlan_key(network: Network) -> Option<Key<Switchport>> {

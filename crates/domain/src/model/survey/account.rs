@@ -174,9 +174,17 @@ pub fn uncleaned<'a>(
     plan: &DiskPlan,
     media: &[Medium],
 ) -> Vec<&'a SurveyedDisk> {
-    let erased: Vec<_> = media.iter().filter(|it| it.outcome == Outcome::Erased).cloned().collect();
     let disks = survey.disks.iter().zip(&plan.fates);
-    let due: Vec<_> = disks.filter(|(_, own)| own.fate == Fate::Erased).map(|it| it.0).collect();
+    not_erased(survey, disks.filter(|it| it.1.fate == Fate::Erased).map(|it| it.0).collect(), media)
+}
+
+/// Those of the `due` disks that a report with these media does not list as erased.
+pub(super) fn not_erased<'a>(
+    survey: &Survey,
+    due: Vec<&'a SurveyedDisk>,
+    media: &[Medium],
+) -> Vec<&'a SurveyedDisk> {
+    let erased: Vec<_> = media.iter().filter(|it| it.outcome == Outcome::Erased).cloned().collect();
     let plain: Vec<_> = due.iter().map(|it| it.disk.clone()).collect();
     let present = pair(&disks_of(&erased), &plain);
     let is_new = |(index, surveyed): &(usize, &SurveyedDisk)| {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::identity::{Recognized, has_similar_size, id_hint, is_volume, recognize};
 use super::root::{lasting, only, preferred, usable};
-use super::{Location, Selector, Shortfall, Source, Survey, SurveyedDisk};
+use super::{DiskRules, Location, Selector, Shortfall, Source, Survey, SurveyedDisk};
 use crate::model::disks::{Hints, root_candidates, selected};
 use crate::model::node::{Disk, DiskPolicy};
 
@@ -86,6 +86,47 @@ impl Home {
         }
     }
 
+    /// The disk of an adopted system, if it can boot and no disk can have taken the system away.
+    #[must_use]
+    pub fn certain_adopted_disk<'a>(
+        &self,
+        survey: &'a Survey,
+        missing: &[Disk],
+    ) -> Option<&'a Disk> {
+        let shortfall = Shortfall::of(survey, missing, &DiskRules::default());
+        let may_be_replaced = !missing.is_empty()
+            || !survey.removed_drives.is_empty()
+            || shortfall.total() > 0
+            || (survey.lacks_history
+                && survey.disks.iter().any(|it| !it.has_structure() && it.is_usable()));
+        if self.place != Place::Unknown(Writer::Adoption) || may_be_replaced {
+            return None;
+        }
+        let found = &survey.disks[self.find(survey, missing, &shortfall)?];
+        (found.is_bootable() && !survey.is_member(&found.disk)).then_some(&found.disk)
+    }
+
+    /// The disk on which this system was left behind, if that still has a system.
+    #[must_use]
+    pub fn find_left(disk: &Disk, survey: &Survey, missing: &[Disk]) -> Option<usize> {
+        let has_system = |it: &SurveyedDisk| it.contents.is_none() || it.has_structure();
+        find_recorded(disk, survey, missing).filter(|it| has_system(&survey.disks[*it]))
+    }
+
+    /// The blank disk that Ironic's rule would choose in place of the `found` one, if it may have
+    /// replaced the adopted system's disk without a trace.
+    pub(super) fn rival_of(&self, found: usize, survey: &Survey) -> Option<usize> {
+        let is_guess = self.place == Place::Unknown(Writer::Adoption) && self.hints.is_empty();
+        let local = usable(survey).filter(|it| survey.disks[*it].location == Location::Local);
+        let local = preferred(survey, local.filter(|_| is_guess && survey.lacks_history).collect());
+        let disks: Vec<_> = local.iter().map(|it| survey.disks[*it].disk.clone()).collect();
+        let default = root_candidates(&disks, false);
+        let is_default = |it: usize| default.contains(&&survey.disks[it].disk);
+        local
+            .into_iter()
+            .find(|it| !is_default(found) && is_default(*it) && survey.disks[*it].is_blank())
+    }
+
     /// Whether the survey shows that the machine cannot start the system.
     #[must_use]
     pub fn is_gone(&self, survey: &Survey, missing: &[Disk]) -> bool {
@@ -142,6 +183,9 @@ impl Home {
         let has_sizes =
             survey.dead_disks().count() <= failed.iter().filter(|it| it.size_bytes > 0).count();
         let mut gone = [missing, &failed].concat();
+        if writer == Writer::Adoption {
+            gone.extend_from_slice(&survey.removed_drives);
+        }
         // A protection by size can match any disk whose size is unknown.
         gone.retain(|it| it.size_bytes == 0 || !policy.skips(it));
         let is_certain = has_sizes && !may_be_elsewhere(&disks[found], hints, &gone, shortfall);

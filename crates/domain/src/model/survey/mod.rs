@@ -15,6 +15,7 @@ mod count;
 mod hints;
 mod home;
 pub mod identity;
+pub mod near_miss;
 mod plan;
 mod previewed;
 pub mod protection;
@@ -61,10 +62,12 @@ pub struct Survey {
     /// The number of disks lost and not replaced since the last cleaning or inspection.
     #[serde(skip_serializing_if = "is_zero")]
     pub missing_count: usize,
-    /// The drives that only the BMC has listed, and that have left since the last erasure. Only the
-    /// erase report reads them.
+    /// The drives that only the BMC has listed, and that have left since the last erasure.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub removed_drives: Vec<Disk>,
+    /// Whether the machine's system was adopted, and nothing shows which disks it had then.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_history: bool,
 }
 
 const fn is_zero(count: &usize) -> bool {
@@ -319,7 +322,8 @@ impl SurveyedDisk {
     }
 
     /// Whether a partition table or a signature shows that it is in use.
-    fn has_structure(&self) -> bool {
+    #[must_use]
+    pub fn has_structure(&self) -> bool {
         self.has_file_systems() || self.contents.iter().any(|it| !it.partition_table.is_empty())
     }
 

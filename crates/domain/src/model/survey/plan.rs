@@ -5,9 +5,10 @@ use serde_json::json;
 
 use super::protection::{DeviceRules, for_devices};
 use super::root::{self, RootRequest};
-use super::{Location, Selector, Survey, SurveyedDisk, list};
+use super::{Home, Location, Selector, Survey, SurveyedDisk, list};
 use crate::model::disks::Hints;
-use crate::model::node::DiskPolicy;
+use crate::model::erasure::Medium;
+use crate::model::node::{Disk, DiskPolicy};
 use crate::model::{Problem, Reason};
 
 /// The effect of an order on a disk.
@@ -74,13 +75,27 @@ pub struct Work {
     pub root: Option<RootRequest>,
     /// The fate of the other disks that may be changed.
     pub others: Fate,
+    /// For the erasure with which a deployment starts: the media of the last cleaning. Another disk
+    /// is kept if it has contents, which somebody has protected or added on purpose.
+    pub cleaned: Option<Vec<Medium>>,
+    /// The disk of the system before. If another is written, it loses its partition table.
+    pub left: Option<Disk>,
 }
 
 impl Work {
     /// Work with these effects.
     #[must_use]
     pub const fn new(root: Option<RootRequest>, others: Fate) -> Self {
-        Self { root, others }
+        Self { root, others, cleaned: None, left: None }
+    }
+
+    /// The disks that the erasure of a deployment leaves out.
+    #[must_use]
+    pub fn spared<'a>(&self, survey: &'a Survey) -> Vec<&'a SurveyedDisk> {
+        let Some(media) = &self.cleaned else { return Vec::new() };
+        let mut disks = super::account::not_erased(survey, survey.disks.iter().collect(), media);
+        disks.retain(|it| it.has_structure());
+        disks
     }
 
     /// Whether it may change a disk.
@@ -115,6 +130,8 @@ pub struct DiskPlan {
 }
 
 const PROTECTED: &str = "properties.skip_block_devices protects it";
+const LEFT: &str = "it has the old system, whose partition table and config drive are erased";
+const NOT_CLEANED: &str = "it has contents, and the last cleaning did not erase it";
 const NOT_LOCAL: &str =
     "it is a remote volume, or a virtual disk of the BMC (see properties.erase_block_devices)";
 
@@ -142,6 +159,9 @@ pub fn plan(survey: &Survey, given: &DiskRules, work: &Work) -> DiskPlan {
     }
     let root = root.map(|it| it.index);
     let is_own_root = work.root.as_ref().is_some_and(|it| it.is_own);
+    let spared = work.spared(survey);
+    let left = work.left.as_ref().zip(work.root.as_ref()).filter(|_| root.is_some() && !erases);
+    let left = left.and_then(|(disk, root)| Home::find_left(disk, survey, &root.missing));
     let mut fates = Vec::new();
     for (index, surveyed) in survey.disks.iter().enumerate() {
         let shared = cluster_file_system(surveyed).filter(|_| !rules.erase_shared_file_systems);
@@ -150,9 +170,11 @@ pub fn plan(survey: &Survey, given: &DiskRules, work: &Work) -> DiskPlan {
             _ if root == Some(index) => (Fate::Written, ""),
             _ if flags.is_remote[index] => (Fate::Kept, NOT_LOCAL),
             Some(obstacle) if !surveyed.is_usable() => (Fate::Kept, obstacle),
+            _ if spared.contains(&surveyed) => (Fate::Kept, NOT_CLEANED),
             _ if shared.is_some() && work.others == Fate::AtRisk => {
                 (Fate::Kept, "it has a cluster file system")
             }
+            None if left == Some(index) && shared.is_none() => (Fate::AtRisk, LEFT),
             obstacle => (work.others, obstacle.unwrap_or_default()),
         };
         let destroys = fate == Fate::Erased || (fate == Fate::Written && !is_own_root);
@@ -218,6 +240,8 @@ fn disk_flags(survey: &Survey, rules: &DiskRules, refusals: &mut Vec<Problem>) -
             Problem::new(Reason::ProtectedDiskMissing, message)
         },
     ));
+
+    refusals.extend(super::near_miss::check(&rules.policy, survey));
 
     let is_unreadable = |it: &&SurveyedDisk| {
         it.location == Location::Local

@@ -146,6 +146,15 @@ pub(super) fn choose(
     let found = home
         .and_then(|it| it.find_with_policy(survey, &request.missing, &shortfall, &rules.policy));
     let found = found.filter(|it| !survey.is_member(&survey.disks[*it].disk));
+    if let Some((home, found)) = request.home_to_keep().filter(|_| !erases).zip(found)
+        && request.hints.is_empty()
+        && let Some(blank) = home.rival_of(found, survey).filter(|it| !flags.is_protected[*it])
+    {
+        return Err(refusal::adopted_or_replaced(
+            &survey.disks[found].disk,
+            &survey.disks[blank].disk,
+        ));
+    }
     let stays = found.filter(|it| request.home_to_keep().is_some() && !flags.is_protected[*it]);
     let choice = Choice::new(survey, flags, request, erases);
     let is_volume_first = home.is_none() || request.prefers_volume();

@@ -31,6 +31,14 @@ pub(super) fn other_data(survey: &Survey, indexes: &[usize]) -> Problem {
     Problem::new(Reason::AmbiguousRootDevice, message)
 }
 
+pub(super) fn adopted_or_replaced(bootable: &Disk, blank: &Disk) -> Problem {
+    let message = format!(
+        "the adopted system may be on disk {bootable}, or on a disk that the blank {blank} has \
+         replaced, and nothing was written; {NAME_IT}"
+    );
+    Problem::new(Reason::AmbiguousRootDevice, message)
+}
+
 pub(super) fn incomplete(survey: &Survey) -> Problem {
     let message = format!(
         "the system may be on a disk that is missing, and nothing was written; found: {}; \

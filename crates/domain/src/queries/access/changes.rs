@@ -1,8 +1,8 @@
 //! The commands that a project may give for its nodes.
 
 use super::{
-    Refusal, View, check_cleaned, check_own_system, check_owner, check_released, check_replacement,
-    denied, grants, is_seen,
+    Refusal, View, check_cleaned, check_erased, check_own_system, check_owner, check_released,
+    check_replacement, denied, grants, is_seen,
 };
 use crate::machine::{CommandBody, ProvisionVerb, State};
 use crate::model::ids::NodeId;
@@ -12,7 +12,6 @@ use crate::model::node::{
     ProvisionState,
 };
 use crate::model::order::PRIVATE_PARTS;
-use crate::model::site::settings::AUTOMATIC_LESSEE;
 use crate::model::tenure::Item;
 use crate::model::{Cause, Invalid, Refused, Rejection};
 
@@ -40,7 +39,9 @@ pub fn check_change(
     let Some(name) = project else { return Ok(()) };
     let node = seen_node(name, state, node)?;
     check_released(project, state, node)?;
-    if reaches_disks(body.order()) || starts_medium(node, body.order()) {
+    if runs_own_code(body.order()) || starts_medium(node, body.order()) {
+        check_erased(project, state, node)?;
+    } else if reaches_disks(body.order()) {
         check_cleaned(project, state, node)?;
     }
     check_relation(name, state, node, body)?;
@@ -67,9 +68,7 @@ pub fn check_instance(state: &State, node: &Node) -> Result<(), Refusal> {
     else {
         return Ok(());
     };
-    // Only this setting says that lessees have the names of Nova's projects.
-    let is_comparable = state.site().setting(AUTOMATIC_LESSEE) == Some(true);
-    if is_comparable && !["", project].contains(&node.spec.lessee.as_str()) {
+    if !["", project].contains(&node.spec.lessee.as_str()) {
         let reason = "is leased to another project than instance_info.project_id; use another \
                       node, or end the lease";
         return Err(Invalid::new("node", &node.label(), reason).into());
@@ -210,6 +209,21 @@ const fn reaches_disks(body: &CommandBody) -> bool {
     )
 }
 
+/// Whether the command lets its caller read the disks' bytes, with no erasure before.
+fn runs_own_code(body: &CommandBody) -> bool {
+    use ProvisionVerb::{Adopt, Clean, Deploy, Rebuild, Rescue, Service};
+    let CommandBody::Provision { verb, .. } = body else {
+        return matches!(
+            body,
+            CommandBody::SetManagement { change: ManagementChange::VirtualMedia(Some(_)), .. }
+                | CommandBody::SetPower { boot_device: Some(_), .. }
+        );
+    };
+    matches!(verb, Adopt(_) | Rescue { .. } | Service(_))
+        || matches!(verb, Clean(steps) if steps.iter().any(|it| it.requested().is_some()))
+        || matches!(verb, Deploy(spec) | Rebuild(Some(spec)) if !spec.installs_system())
+}
+
 /// Whether the command may boot the medium of an unused machine.
 fn starts_medium(node: &Node, body: &CommandBody) -> bool {
     matches!(body, CommandBody::SetPower { target, .. } if target.state() == PowerState::On)
@@ -234,7 +248,7 @@ pub(super) fn check_update(
     }
     if spec.boot_device.is_some() && spec.boot_device != node.spec.boot_device {
         check_own_system(project, state, node)?;
-        check_cleaned(project, state, node)?;
+        check_erased(project, state, node)?;
     }
     // A duplicate blocks both nodes.
     let before = state.nodes_on_bmc_of(&node.spec);

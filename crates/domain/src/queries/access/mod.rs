@@ -13,7 +13,7 @@ pub use self::hardware::{check_enrollment, check_port_change};
 pub use self::view::View;
 use crate::machine::State;
 use crate::machine::rules::network::isolation::may_be_on_service_network;
-use crate::model::node::Node;
+use crate::model::node::{Node, ProvisionState};
 use crate::model::tenure::Item;
 use crate::model::{Cause, Invalid, Refused};
 
@@ -114,6 +114,27 @@ pub fn check_cleaned(project: Option<&str>, state: &State, node: &Node) -> Resul
     Ok(())
 }
 
+/// Refuses a project access to disks with another tenant's data, other than by a deployment, which
+/// erases them first.
+///
+/// # Errors
+/// The [`Refusal`].
+pub fn check_erased(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
+    check_cleaned(project, state, node)?;
+    if project.is_none_or(|it| !state.awaits_erasure_for(node, it)) {
+        return Ok(());
+    }
+    let remedy = if node.deployment.is_some() || node.provision.state.is_transient() {
+        "a deployment or a cleaning has yet to erase it"
+    } else if node.provision.state == ProvisionState::Available {
+        "to erase it, deploy the node, or manage and provide it"
+    } else {
+        "to erase it, provide the node"
+    };
+    let reason = format!("may still hold the data of an earlier tenant or of the site; {remedy}");
+    Err(Refusal::Rejected(Refused::of_node(&node.label(), Cause::NodeNotCleaned, reason)))
+}
+
 /// Refuses a lessee a deployment that would be completed from an inherited one.
 ///
 /// # Errors
@@ -161,7 +182,7 @@ pub fn check_replacement(
 pub fn check_console(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
     check_released(project, state, node)?;
     check_own_system(project, state, node)?;
-    check_cleaned(project, state, node)
+    check_erased(project, state, node)
 }
 
 /// Refuses a project's input to the console while the machine may be on a service network. The

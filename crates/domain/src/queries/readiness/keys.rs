@@ -1,4 +1,5 @@
-//! Rejects a plan if the node has an unsupported key that would affect that plan in Ironic.
+//! Rejects a plan if the node has an unsupported key that would affect that plan in Ironic, or if the
+//! plan writes disks and a key only resembles a protection.
 
 use crate::model::node::{BootInterface, DeploymentSpec, Node, Plan, PlanKind, Step, key_findings};
 use crate::model::{Problem, Reason};
@@ -10,6 +11,11 @@ pub(super) fn check(
 ) -> Result<(), Problem> {
     if plan.steps.iter().any(|planned| planned.step == Step::BootRamdisk) {
         node.spec.boots_ramdisk_once()?;
+    }
+    if plan.steps.iter().any(|planned| planned.step.may_write())
+        && let Some(miss) = node.spec.near_misses().next()
+    {
+        return Err(Problem::new(Reason::UnsupportedKey, miss.to_string()));
     }
     let is_relevant = |key: &str| changes(key, node, plan, deployment);
     let mut findings = key_findings(&node.spec).into_iter();

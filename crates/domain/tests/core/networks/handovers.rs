@@ -44,6 +44,7 @@ fn vlan_change_is_refused_while_previous_lessees_system_runs() {
 #[test]
 fn vlan_change_is_refused_while_previous_lessees_system_is_intact() {
     let mut world = active();
+    world.keep_disks();
     lease(&mut world, "blue");
     run(&mut world, ProvisionVerb::Rebuild(Some(Box::new(with_key("blue", None)))));
     assert!(world.state.can_revert(world.node()));

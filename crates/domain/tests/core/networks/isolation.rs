@@ -168,6 +168,7 @@ fn operators_rebuild_hands_a_machine_over_only_once_it_has_replaced_the_system()
     let may_open = |world: &World| check_console(Some("blue"), &world.state, world.node()).is_ok();
     let rebuild = |spec| ProvisionVerb::Rebuild(Some(Box::new(spec)));
     let mut world = World::available();
+    world.keep_disks();
     lease(&mut world, "red");
     run_deploy(&mut world);
     lease(&mut world, "blue");
@@ -295,7 +296,7 @@ fn provide_without_cleaning_opens_a_node_only_once_its_medium_is_detached_and_st
 
 #[test]
 fn lessees_own_medium_does_not_close_the_node_to_it_under_a_new_owner() {
-    let mut world = World::available();
+    let mut world = World::erased();
     own(&mut world, "site").unwrap();
     lease(&mut world, "red");
     set_medium(&mut world, Some("http://red/live.iso"));

@@ -22,13 +22,15 @@ fn with_drive(drive: ConfigDrive) -> DeploymentSpec {
 }
 
 fn reseal(world: &mut World, holder: DriveHolder, node_version: u64) -> Outcome {
-    let mut drive = Box::new(world.state.config_drive(holder).unwrap().clone());
-    drive.change_private_parts(|_, part| *part = "sealed:v1:new:AAAA".into());
-    world.send(CommandBody::ResealConfigDrive { holder, node_version, drive })
+    let mut request = Box::new(world.state.stored_request(holder).unwrap());
+    if let Some(drive) = &mut request.spec.config_drive {
+        drive.change_private_parts(|_, part| *part = "sealed:v1:new:AAAA".into());
+    }
+    world.send(CommandBody::ResealRequest { holder, node_version, request })
 }
 
 fn reseal_all(world: &mut World) {
-    let holders: Vec<_> = world.state.config_drives().map(|(holder, _)| holder).collect();
+    let holders: Vec<_> = world.state.stored_requests().map(|(holder, _)| holder).collect();
     for holder in holders {
         let version = world.node().version;
         reseal(world, holder, version).unwrap();
@@ -60,7 +62,7 @@ fn rollout_merges_sealed_drives_and_rotation_reaches_each_copy() {
     let mut world = scenario();
     let drive = world.node().deployment.as_ref().unwrap().spec.config_drive.clone().unwrap();
     assert!(drive.user_data.is_some() && drive.vendor_data.is_some(), "{drive:?}");
-    assert_eq!(world.state.config_drives().count(), 3);
+    assert_eq!(world.state.stored_requests().count(), 3);
     assert!(!has_old_key(&world));
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
@@ -73,7 +75,7 @@ fn rotation_reaches_the_drive_of_an_overwritten_system() {
     world.begin(Step::WriteImage);
     fail(&mut world);
     let earlier = DriveHolder::Node(world.subject, DriveSlot::Earlier);
-    assert!(world.state.config_drive(earlier).is_some());
+    assert!(world.state.stored_request(earlier).unwrap().spec.config_drive.is_some());
     reseal_all(&mut world);
     assert!(!has_old_key(&world));
 }

@@ -8,6 +8,7 @@ mod derived;
 mod holders;
 mod inheritance;
 mod installer_disks;
+pub(crate) mod left_systems;
 mod operations;
 mod previewed;
 pub(crate) mod system_disks;

@@ -49,8 +49,8 @@ pub(in crate::dashboard) struct Fields {
     pub(super) previewed_disk: String,
     pub(super) reset_config_drive: bool,
     pub(super) reset_root_disk: bool,
-    /// Whether a selection's action also applies to allocated nodes.
-    pub(super) include_allocated: bool,
+    /// Whether a selection's action also applies to the nodes that it would skip, such as allocated ones.
+    pub(super) include_skipped: bool,
     /// Whether the order is refused for a node that has been allocated since the page was shown.
     #[serde(skip)]
     pub(super) needs_unallocated: bool,

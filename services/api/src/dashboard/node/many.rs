@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_domain::Cause;
+use bessemer_domain::queries::selection::describe_skip;
+
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Redirect, Response};
@@ -79,23 +82,34 @@ pub(in crate::dashboard) async fn form(
     }
     let action = action(values("action").next().unwrap_or_default())?;
     let nodes = selected(&dashboard, values("node"))?;
-    let include_allocated = values("include_allocated").any(|it| it == "true");
+    let include_skipped = values("include_skipped").any(|it| it == "true");
     let retry = values("retry").any(|it| it == "true");
-    let fields = Fields { include_allocated, retry, ..Fields::default() };
+    let fields = Fields { include_skipped, retry, ..Fields::default() };
     Ok(page(&dashboard, &who, action, &nodes, &fields, html! {}).await)
 }
 
-/// Names the allocated nodes that are left out, and offers the same form with them.
-fn allocated_note(action: Action, retry: bool, selected: &[Node], allocated: &[&Node]) -> Markup {
-    let names: Vec<_> = allocated.iter().map(|node| node.label()).collect();
-    html! { @if !allocated.is_empty() {
+/// Names the nodes that are left out although the action applies to their state, and offers the same
+/// form with them.
+fn skipped_note(
+    action: Action,
+    retry: bool,
+    selected: &[Node],
+    skipped: &[(&Node, Cause)],
+) -> Markup {
+    let mut by_cause = BTreeMap::<_, Vec<_>>::new();
+    for (node, cause) in skipped {
+        by_cause.entry(describe_skip(cause.as_str())).or_default().push(node.label());
+    }
+    html! { @if !skipped.is_empty() {
         form method="post" action="/selection" {
             input type="hidden" name="action" value=(action.name());
-            input type="hidden" name="include_allocated" value="true";
+            input type="hidden" name="include_skipped" value="true";
             input type="hidden" name="retry" value=(retry);
             @for node in selected { input type="hidden" name="node" value=(node.id); }
             p.note {
-                "Left out because they are allocated: " (names.join(", ")) " "
+                @for (cause, names) in &by_cause {
+                    "Left out because they are " (cause) ": " (names.join(", ")) " "
+                }
                 button { "Include them…" }
             }
         }
@@ -117,10 +131,11 @@ async fn page(
         action.applies(node.provision.state, node.maintenance.is_some())
             && (!values.retry || retry::action(&state, node) == Some(action))
     });
-    let skips = action.skips_allocated() && !values.include_allocated;
-    let (allocated, nodes): (Vec<_>, Vec<_>) =
-        nodes.into_iter().partition(|node| skips && node.allocation.is_some());
-    let allocated = allocated_note(action, values.retry, selected, &allocated);
+    let cause =
+        |node| action.impact().skips(&state, node, None).filter(|_| !values.include_skipped);
+    let skipped: Vec<_> = nodes.iter().filter_map(|node| Some((*node, cause(node)?))).collect();
+    let nodes: Vec<_> = nodes.into_iter().filter(|node| cause(node).is_none()).collect();
+    let skipped = skipped_note(action, values.retry, selected, &skipped);
     let ids: Vec<_> = nodes.iter().map(|node| node.id.to_string()).collect();
     let names: Vec<_> = nodes.iter().map(|node| node.label()).collect();
     let left_out: Vec<_> = left_out
@@ -141,7 +156,7 @@ async fn page(
             @if nodes.is_empty() {
                 h1 { (action.title()) " applies to none of these nodes" }
                 p { (left_out.join(", ")) }
-                (allocated)
+                (skipped)
                 p { a href="/" { "To the fleet" } }
             } @else {
                 h1 { (title) "?" }
@@ -149,7 +164,7 @@ async fn page(
                 @if !left_out.is_empty() {
                     p.note { "Left out because of their state: " (left_out.join(", ")) }
                 }
-                (allocated)
+                (skipped)
                 @if continues {
                     p.note { "The next page previews the cleaning, and asks you to confirm it." }
                 }
@@ -157,7 +172,7 @@ async fn page(
                 form method="post" action=(format!("/selection/{}", action.name())) {
                     input type="hidden" name="command_id" value=(Uuid::new_v4());
                     input type="hidden" name="nodes" value=(ids.join(","));
-                    input type="hidden" name="include_allocated" value=(values.include_allocated);
+                    input type="hidden" name="include_skipped" value=(values.include_skipped);
                     input type="hidden" name="retry" value=(values.retry);
                     (preview)
                     @if values.retry && action == Action::Provision(Verb::Rebuild) {
@@ -196,7 +211,7 @@ pub(in crate::dashboard) async fn act(
     let nodes: Vec<_> = nodes.into_iter().filter(is_due).collect();
     let form_id = fields.command_id.parse().unwrap_or_else(|_| Uuid::new_v4());
     let (count, api, who) = (nodes.len(), &dashboard.api, &who);
-    let needs_unallocated = action.skips_allocated() && !fields.include_allocated;
+    let needs_unallocated = action.impact().skips_allocated(None) && !fields.include_skipped;
     let one = |node: Node| {
         let id = node.id.to_string();
         // A form that is sent twice acts once on each node.

@@ -95,9 +95,9 @@ impl Action {
         })
     }
 
-    /// Whether the action leaves out the allocated ones among several nodes.
-    pub(super) fn skips_allocated(self) -> bool {
-        self.name().parse().ok().is_none_or(|it: Impact| it.skips_allocated(None))
+    /// Decides which of several nodes the action leaves out.
+    pub(super) fn impact(self) -> Impact {
+        self.name().parse().unwrap_or(Impact::Stops)
     }
 
     /// Whether a node in this state is offered the action.

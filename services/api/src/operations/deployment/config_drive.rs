@@ -2,10 +2,13 @@
 
 use std::io::Read;
 
-use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{CONFIG_DRIVE_BYTES_MAX, DeploymentSpec, JsonMap};
+use bessemer_domain::model::node::{CONFIG_DRIVE_BYTES_MAX, DeploymentSpec, JsonMap, Node};
+use bessemer_domain::model::order::Terms;
+use bessemer_domain::queries::warnings::{of_network, of_network_cards, of_network_format};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_text::{first_boot, user_data};
+use bessemer_text::first_boot::{self, Finding};
+use bessemer_text::user_data;
 use bessemer_wire::{deployment, json, ssh_key};
 use flate2::read::MultiGzDecoder;
 use prost_types::value::Kind;
@@ -29,8 +32,26 @@ pub(super) async fn check(drive: &mut v1::ConfigDrive) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// A warning if the deployment's user data or SSH keys will have no effect.
-pub(crate) async fn warning(spec: &DeploymentSpec) -> Option<String> {
+/// The parts of a deployment's config drive that will have no effect on `nodes`, with their fields.
+pub(super) async fn findings(
+    state: &State,
+    spec: &DeploymentSpec,
+    nodes: &[&Node],
+    terms: &Terms,
+) -> Vec<(&'static str, Finding)> {
+    let mut found = Vec::from_iter(of_user_data(spec).await.map(|it| ("user_data", it)));
+    if !terms.node_network_data {
+        let certain = of_network_format(spec).or_else(|| of_network_cards(state, spec, nodes));
+        let message =
+            certain.map(|it| (it, true)).or_else(|| Some((of_network(spec, nodes)?, false)));
+        found.extend(
+            message.map(|(message, is_certain)| ("network_data", Finding { message, is_certain })),
+        );
+    }
+    found
+}
+
+async fn of_user_data(spec: &DeploymentSpec) -> Option<Finding> {
     let drive = deployment::spec_to_proto(spec).config_drive?;
 
     let root_has_keys = spec.effective_bootc().is_some_and(|it| !it.authorized_keys.is_empty());
@@ -38,7 +59,7 @@ pub(crate) async fn warning(spec: &DeploymentSpec) -> Option<String> {
         let keys = drive.meta_data.as_ref().and_then(|it| it.fields.get(KEYS));
         let keys = keys.filter(|_| !root_has_keys).map(texts).unwrap_or_default();
 
-        first_boot::warning(&gunzip(&drive.user_data).unwrap_or(drive.user_data), &keys)
+        first_boot::examine(&gunzip(&drive.user_data).unwrap_or(drive.user_data), &keys)
     };
     tokio::task::spawn_blocking(examine).await.ok()?
 }

@@ -2,7 +2,6 @@
 
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, ImageChecksum, Node};
 use bessemer_domain::model::order::{Content, Terms};
-use bessemer_domain::queries::warnings::{of_network, of_network_cards};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::ApiError;
@@ -96,23 +95,35 @@ impl Api {
         Ok(spec)
     }
 
-    /// Adds to `terms` the warning about the first boot on `nodes`, and the digest of the source.
+    /// Adds to `terms` the warning about the first boot on `nodes`. A drive that `may_refuse` and
+    /// that is certainly useless is refused: Ironic's clients cannot correct theirs, and an
+    /// inherited one has served the running system.
+    pub(crate) async fn check_first_boot(
+        &self,
+        spec: &DeploymentSpec,
+        nodes: &[&Node],
+        may_refuse: bool,
+        terms: &mut Terms,
+    ) -> Result<(), Invalid> {
+        let found = config_drive::findings(&self.ledger.state(), spec, nodes, terms).await;
+        if let Some((field, finding)) = found.iter().find(|it| may_refuse && it.1.is_certain) {
+            let reason = format!("is of no use: {}", finding.message);
+            return Err(Invalid::new(field, "", reason).under("deployment.config_drive"));
+        }
+        let warnings = found.into_iter().map(|it| it.1.message);
+        terms.first_boot_warning =
+            warnings.reduce(|first, second| format!("{first}. Also, {second}"));
+        Ok(())
+    }
+
+    /// Adds to `terms` the digest of the source.
     pub(crate) async fn bind_deployment(
         &self,
         project: Option<&str>,
         spec: &DeploymentSpec,
-        nodes: &[&Node],
         pinned: Pinned,
         terms: &mut Terms,
     ) -> Result<(), ApiError> {
-        let of_network = if terms.node_network_data {
-            None
-        } else {
-            of_network(spec, nodes).or_else(|| of_network_cards(&self.ledger.state(), spec, nodes))
-        };
-        let warnings = config_drive::warning(spec).await.into_iter().chain(of_network);
-        terms.first_boot_warning =
-            warnings.reduce(|first, second| format!("{first}. Also, {second}"));
         let Some(image) = spec.image.as_ref().filter(|_| pinned != Pinned::None) else {
             return Ok(());
         };

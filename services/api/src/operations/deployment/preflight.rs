@@ -50,7 +50,7 @@ impl Api {
         readiness::live_image::check_request(spec)?;
 
         let ramdisks = self.ramdisks(state, node);
-        check_boot_report(state, node, spec, ramdisks)?;
+        check_boot_report(state, node, spec, image.and_then(|it| it.0.boot.as_ref()), ramdisks)?;
         check_networks(state, node, spec, kind)?;
         unless_unidentified(readiness::check_request(state, node, spec, ramdisks))
     }
@@ -110,14 +110,18 @@ fn check_boot_report(
     state: &State,
     node: &Node,
     spec: &DeploymentSpec,
+    image: Option<&v1::ImageBoot>,
     ramdisks: Option<Ramdisks>,
 ) -> Result<(), Problem> {
+    if spec.boot_timeout_seconds.is_none() {
+        return Ok(());
+    }
     let url = state.owner(node).and_then(|owner| state.http_url(owner));
     let is_unreachable = ramdisks.is_some_and(|it| !it.serves_files)
         || url.is_some_and(|it| !it.starts_with("http://"));
-    let (reason, cause) = if spec.boot_timeout_seconds.is_some() && is_unreachable {
+    let (reason, cause) = if is_unreachable {
         (Reason::NotServed, "its conductor has no [http] that serves plain HTTP")
-    } else if let Some(cause) = boot_report::obstacle(spec)
+    } else if let Some(cause) = boot_report::obstacle(spec, image)
         .filter(|_| !node.spec.hardware_type().is_some_and(HardwareType::is_redfish))
     {
         (Reason::NoBootReport, cause)

@@ -4,7 +4,6 @@ pub(crate) mod causes;
 mod cleaning;
 mod clocks;
 mod conductors;
-mod config_drives;
 mod events;
 mod examine;
 mod finding;
@@ -104,7 +103,6 @@ impl Api {
             Vec::new()
         });
         findings.extend(if sees_all { firmware::findings(&state) } else { Vec::new() });
-        findings.extend(config_drives::finding(&state, self.keys.is_some()).filter(|_| sees_all));
         findings.extend([problems, site.findings(), keys::findings(&seen)].concat());
         if !has_quorum {
             findings.iter_mut().for_each(Finding::mark_stale);

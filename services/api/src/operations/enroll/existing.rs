@@ -1,5 +1,7 @@
 //! A repeated enrollment updates the node's login and certificate.
 
+use bessemer_domain::Invalid;
+use bessemer_domain::model::node::Node;
 use bessemer_domain::model::node::{FieldChange, JsonMap, NodeSpec};
 use bessemer_proto::v1;
 use bessemer_wire::mask;
@@ -42,6 +44,27 @@ pub(super) fn changes(
         }
     }
     changes
+}
+
+/// Refuses a protection that the node lacks. An enrollment does not apply it to an existing node, and
+/// its caller would go on to clean the machine.
+pub(super) fn check_protections(given: &NodeSpec, node: &Node) -> Result<(), Invalid> {
+    let current = &node.spec;
+    let lacks = |given: &JsonMap, current: &JsonMap, key| {
+        given.get(key).is_some_and(|it| current.get(key) != Some(it))
+    };
+    let properties = ["skip_block_devices", "root_device", "erase_minimum_level"].into_iter();
+    let mut missing = properties.filter(|it| lacks(&given.properties, &current.properties, *it));
+    let keeps_data = given.automated_clean == Some(false) && current.automated_clean != Some(false);
+    let field = missing.next().map(|it| format!("properties.{it}"));
+    field.or_else(|| keeps_data.then(|| "automated_clean".to_owned())).map_or(Ok(()), |field| {
+        let reason = format!(
+            "differs from that of the existing node {}, which an enrollment does not change; set it \
+             with `node set`, or leave it out",
+            node.label()
+        );
+        Err(Invalid::new(&field, "", reason))
+    })
 }
 
 /// A pin replaces no CA file, which survives renewals. `true` replaces neither, and `false` does

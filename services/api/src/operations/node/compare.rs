@@ -48,7 +48,7 @@ impl Api {
         let state = self.state(Freshness::Latest).await?;
         let project = requester.who.project();
         let reference: NodeReference = request.node.parse()?;
-        let state = self.with_open_drives(&state, reference.find_for(project, &state)?.id);
+        let state = self.with_open_requests(&state, reference.find_for(project, &state)?.id);
         let node = reference.find_for(project, &state)?;
         project::check_own_deployment(project, &state, node)?;
         // The node's default may have changed since the same source was deployed.

@@ -83,7 +83,7 @@ impl Api {
         if !state.has_failed_before_writing(node) || state.has_changed_hands(node) {
             return None;
         }
-        let state = &self.with_open_drives(state, node.id);
+        let state = &self.with_open_requests(state, node.id);
         let node = state.node(node.id)?;
         let deployment = state.system(node)?.deployment;
         Some((deployment.asked(), state.content_of_deployment(node, deployment)))
@@ -137,7 +137,7 @@ impl Api {
         terms: &mut Terms,
         warnings: &mut Vec<String>,
     ) -> Result<CommandBody, ApiError> {
-        let state = &self.with_open_drives(target.state, target.node.id);
+        let state = &self.with_open_requests(target.state, target.node.id);
         let node = state.node(target.node.id).unwrap_or(target.node);
         if std::mem::take(&mut terms.node_network_data) {
             let view = project::View::new(target.requester.who.project(), state, node);
@@ -171,6 +171,7 @@ impl Api {
         project::check_replacement(project, state, node, false)?;
         let mut given = request.deployment;
         let is_rest = requester.expects_ironic;
+        let may_refuse = !is_rest && given.as_ref().is_some_and(|it| it.config_drive.is_some());
         let is_retry = is_rest && retries_rebuild(state, node, intent);
         if is_retry {
             // It replaces a system, but reads the image's source again as any deployment does.
@@ -190,9 +191,7 @@ impl Api {
         if let Some(rebuild) = &rebuild {
             given = rebuild.complete(given, terms, &mut from);
         }
-        let mut spec = None;
-        let mut requested = None;
-        let mut image = None;
+        let (mut spec, mut requested, mut image) = (None, None, None);
         if let Some(given) = given {
             let seen = &*project::View::new(project, state, node).node_with_settings();
             let is_named = names_deletion(state, &given, is_rest);
@@ -242,7 +241,8 @@ impl Api {
         let is_open = needs_digest && terms.content == Content::default();
         let pinned = if is_open { Pinned::ListedAndLocal } else { Pinned::None };
         let booted = (intent != Intent::Stage).then_some(node);
-        self.bind_deployment(project, &spec, booted.as_slice(), pinned, terms).await?;
+        self.check_first_boot(&spec, booted.as_slice(), may_refuse, terms).await?;
+        self.bind_deployment(project, &spec, pinned, terms).await?;
         if !is_rest {
             self.check_preflight(target, &body, terms, &spec, image.as_ref())?;
         }

@@ -3,9 +3,9 @@
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{BootInterface, Plan, ProvisionState};
+use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::queries::readiness;
-use bessemer_domain::queries::warnings::of_network;
 use bessemer_domain::{Cause, CommandBody, Invalid, Reason, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::preview_changes_request::change::Request;
@@ -84,7 +84,9 @@ impl Api {
             Request::Deployment(given) => {
                 let purpose = Purpose::Rollout { first: None, interface: Default::default() };
                 let checked = self.check_request(requester, state, purpose, given).await?;
-                return Ok(Vec::from_iter(of_network(&checked.spec, &[])));
+                let mut terms = Terms::default();
+                self.check_first_boot(&checked.spec, &[], true, &mut terms).await?;
+                return Ok(Vec::from_iter(terms.first_boot_warning));
             }
         };
         let node = if let CommandBody::CreateNode { node, .. }

@@ -2,9 +2,9 @@
 
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::Node;
-use bessemer_domain::model::selector::Selector;
-use bessemer_domain::queries::mistakes::of_selector;
+use bessemer_domain::model::node::{Node, NodeSpec};
+use bessemer_domain::model::selector::{NodeKey, Selector};
+use bessemer_domain::queries::mistakes::{check_selector, of_selector};
 use bessemer_domain::queries::selection::Impact;
 use bessemer_domain::{Cause, Invalid, State};
 use bessemer_proto::{message, v1};
@@ -54,24 +54,24 @@ impl Api {
             );
         }
         let filter = Filter { selector: request.selector.parse()?, has_selector: true };
-        let unallocated = request.action.parse::<Impact>()?.skips_allocated(Some(&filter.selector));
+        let impact: Impact = request.action.parse()?;
+        let unallocated = impact.skips_allocated(Some(&filter.selector));
         let project = requester.who.project();
         let state = self.state(Freshness::Latest).await?;
         let nodes =
             state.nodes().filter(|node| filter.matches(project, &state, node)).map(|node| {
-                let is_skipped = unallocated && node.allocation.is_some();
-                let cause = if is_skipped { Cause::NodeAllocated.as_str() } else { "" };
+                let cause =
+                    impact.skips(&state, node, Some(&filter.selector)).map_or("", Cause::as_str);
                 message!(v1::SelectedNode {
                     id: node.id.to_string(),
                     label: node.label(),
                     skip_cause: cause.to_owned()
                 })
             });
-        let seen = state.nodes().filter(|it| project.is_none() || project::is_seen(project, it));
-        let specs: Vec<_> = seen
-            .map(|it| project::View::new(project, &state, it).node_with_settings().spec.clone())
-            .collect();
-        let warnings = of_selector(&filter.selector, &Vec::from_iter(specs.iter().map(|it| &**it)));
+        if impact != Impact::Reads {
+            judge_selector(project, &state, &filter.selector, check_selector)?;
+        }
+        let warnings = judge_selector(project, &state, &filter.selector, of_selector);
         Ok(message!(v1::SelectNodesResponse { nodes: nodes.collect(), unallocated, warnings }))
     }
 
@@ -93,6 +93,21 @@ impl Api {
         }
         message
     }
+}
+
+/// Compares a selector with the nodes as the caller sees them. Only keys of `extra` can be unknown.
+pub(crate) fn judge_selector<T>(
+    project: Option<&str>,
+    state: &State,
+    selector: &Selector,
+    judge: fn(&Selector, &[&NodeSpec]) -> T,
+) -> T {
+    let has_extra = selector.requirements.iter().any(|it| matches!(it.key, NodeKey::Extra(_)));
+    let seen = state.nodes().take_while(|_| has_extra).filter(|it| project::is_seen(project, it));
+    let specs: Vec<_> = seen
+        .map(|it| project::View::new(project, state, it).node_with_settings().spec.clone())
+        .collect();
+    judge(selector, &Vec::from_iter(specs.iter().map(|it| &**it)))
 }
 
 /// A request's filter, with its fields added to its selector.

@@ -4,6 +4,8 @@ use bessemer_domain::machine::rules::identity::{describe_change, describe_unknow
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{Likeness, PlanKind, likeness};
 use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::secret::Private;
+use bessemer_domain::queries::kexec::{Start, firmware_note};
 use bessemer_domain::queries::preview::{Preview, are_facts_of, bind, preview};
 use bessemer_domain::queries::readiness;
 use bessemer_domain::queries::warnings::of_login;
@@ -11,6 +13,7 @@ use bessemer_domain::{Cause, CommandBody, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_runtime::deadline;
 use bessemer_wire::ApiError;
+use bessemer_wire::boot_report::{lacks_cloud_init, unread_drive};
 
 use super::order::{Target, parse};
 use super::{Api, Caller, Freshness, Requester};
@@ -63,9 +66,33 @@ impl Api {
         let deploys = preview.plans.iter().any(|it| it.kind == PlanKind::Deploy);
         let deployment = preview.node.deployment.as_deref().filter(|_| deploys);
         preview.notes.extend(deployment.and_then(|it| of_login(&it.spec)));
+        if deploys {
+            self.note_image(&mut preview).await;
+        }
         preview.notes.extend(self.confirm_machine(target).await?);
+        if let Some(source) = &mut preview.source {
+            bessemer_secrets::open_text(self.keys.as_ref(), Private::Url, source);
+        }
         let message = self.node_message_for(requester.who.project(), state, node);
         Ok(bessemer_wire::preview::to_proto(preview, message))
+    }
+
+    /// Adds what follows from an image without cloud-init, if a cache has prepared it.
+    async fn note_image(&self, preview: &mut Preview) {
+        let node = bessemer_secrets::shown_node(self.keys.as_ref(), &preview.node);
+        let Some(spec) = node.deployment.as_ref().map(|it| &it.spec) else { return };
+        if spec.config_drive.is_none() {
+            return;
+        }
+        let image = self.find_prepared(spec).await.and_then(|it| it.boot);
+        preview.notes.extend(unread_drive(spec, image.as_ref()).map(str::to_owned));
+        if preview.start == Some(Start::Kexec) && lacks_cloud_init(image.as_ref()) {
+            preview.start = None;
+            preview.boots += 1;
+            preview
+                .notes
+                .push(firmware_note(&"the image has no cloud-init, which confirms a kexec"));
+        }
     }
 
     /// The order with its terms. The facts of a preview become typed values.

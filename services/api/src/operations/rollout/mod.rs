@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use bessemer_domain::machine::rules::rollout::{schedule, stages};
 use bessemer_domain::model::ids::{CommandId, NodeId, NodeName, RolloutId};
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Verb};
-use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::model::order::{Part, Selection, Terms};
 use bessemer_domain::model::rollout::{
     HealthCheckKind, NODES_MAX, Rollout, RolloutSpec, RolloutVerb,
 };
+use bessemer_domain::model::selector::{Field, Selector};
 use bessemer_domain::queries::kexec::{FirmwareBoot, Start};
 use bessemer_domain::queries::preview::preview_turn;
 use bessemer_domain::{
@@ -87,7 +88,7 @@ impl Api {
         // Use a snapshot, so that converting thousands of nodes does not block commands.
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let found = find(&state, &request.rollout)?;
-        Ok(rollout::whole_to_proto(&state, &self.with_open_drive(found)))
+        Ok(rollout::whole_to_proto(&state, &self.with_open_request(found)))
     }
 
     pub(crate) async fn list_rollouts(
@@ -98,7 +99,7 @@ impl Api {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let state = self.state(freshness).await?;
         let rollouts = newest_first(&state).into_iter();
-        let rollouts = rollouts.map(|it| rollout::to_proto(&state, &self.with_open_drive(it)));
+        let rollouts = rollouts.map(|it| rollout::to_proto(&state, &self.with_open_request(it)));
         Ok(v1::ListRolloutsResponse {
             revision: state.tip().revision.0,
             rollouts: rollouts.collect(),
@@ -176,6 +177,7 @@ impl Api {
             metadata.id.clear();
             status.state.clear();
             status.waiting_on = None;
+            status.missed_count = rollout::missed_count(&planned, Some(&terms));
             status.warnings.extend(terms.first_boot_warning.into_iter().chain(kept));
         }
         Ok(message)
@@ -228,9 +230,13 @@ impl Api {
         let skip_allocated = ("skip_allocated", "");
         let allocation =
             allocation_condition(requester, state, skip_allocated, request.skip_allocated)?;
+        let selector = Some(&request.selector).filter(|it| !it.is_empty());
+        let selector = selector.map(|it| it.parse::<Selector>()).transpose()?;
+        let selection =
+            selector.map(|it| Selection { includes_protected: it.mentions(Field::Protected) });
         if options.as_ref().is_some_and(|it| !it.runbooks.is_empty()) {
             let spec = rollout::spec_for_runbooks(request)?;
-            let terms = Terms { allocation, rollout: options, ..Terms::default() };
+            let terms = Terms { allocation, selection, rollout: options, ..Terms::default() };
             return Ok(RolloutRequest { spec, nodes, image_bytes: None, terms, warning: None });
         }
         let given = request.spec.as_ref().and_then(|spec| spec.deployment.as_ref());
@@ -248,6 +254,7 @@ impl Api {
         let mut terms = reset_terms(&request.reset, spec.verb == Verb::Rebuild)?;
         terms.content = content;
         terms.allocation = allocation;
+        terms.selection = selection;
         terms.rollout = options;
         terms.kexec = request.kexec;
         let mut targets: Vec<_> = nodes.iter().filter_map(|id| state.node(*id)).collect();
@@ -265,7 +272,8 @@ impl Api {
                 !state.rebuild_basis(it, true).is_some_and(|it| has_network_data(&it.spec))
             });
         }
-        self.bind_deployment(None, &spec.deployment, &targets, Pinned::Listed, &mut terms).await?;
+        self.check_first_boot(&spec.deployment, &targets, true, &mut terms).await?;
+        self.bind_deployment(None, &spec.deployment, Pinned::Listed, &mut terms).await?;
         if image.is_none() {
             image = self.find_prepared(&spec.deployment).await;
         }
@@ -349,7 +357,7 @@ impl Api {
 
     fn committed_rollout(&self, id: RolloutId) -> Result<v1::Rollout, ApiError> {
         let state = self.ledger.state();
-        Ok(rollout::whole_to_proto(&state, &self.with_open_drive(find(&state, &id.to_string())?)))
+        Ok(rollout::whole_to_proto(&state, &self.with_open_request(find(&state, &id.to_string())?)))
     }
 }
 

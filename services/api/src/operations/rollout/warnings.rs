@@ -132,9 +132,6 @@ pub(super) fn of_options(state: &State, options: &RolloutOptions, ids: &[NodeId]
             )
         }));
     }
-    let protected = nodes().filter(|it| it.spec.protected.is_some());
-    let protected = some_of(protected).filter(|_| !options.runbooks.is_empty());
-    warnings.extend(protected.map(|it| format!("{it}: protected, and restarted all the same")));
     for runbook in &options.runbooks {
         let name = &runbook.name;
         let baseline = Baseline::of(&runbook.steps);

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::Timestamp;
 use bessemer_domain::model::ids::ClusterId;
 use bessemer_domain::model::site::{HostState, Site, SiteCommand, ports, settings};
 use bessemer_domain::process::rendezvous::preference;
+use bessemer_domain::{State, Timestamp};
 use bessemer_proto::v1::image_maintenance_service_client::ImageMaintenanceServiceClient;
 use bessemer_proto::{message, v1};
 use futures::future::join_all;
@@ -42,10 +42,12 @@ struct Stored<'a> {
 }
 
 impl Inventory {
-    /// Reads all caches. With a cluster id, they first apply the site's data.
-    pub(crate) async fn collect(caches: &ImageCaches, cluster_id: Option<ClusterId>) -> Self {
+    /// Reads all caches. With the leader's state, they first apply the site's data.
+    pub(crate) async fn collect(caches: &ImageCaches, state: Option<&State>) -> Self {
+        let cluster_id = state.and_then(State::cluster_id);
+        let deployed = state.map(State::deployed_images).unwrap_or_default();
         let results = join_all(caches.all.iter().map(async |cache| {
-            let directive = cluster_id.map(|id| directive(&caches.site, id, &cache.url));
+            let directive = cluster_id.map(|id| directive(&caches.site, id, &cache.url, &deployed));
             let sync = |channel| async move {
                 let client = ImageMaintenanceServiceClient::new(channel);
                 client
@@ -195,7 +197,12 @@ impl Inventory {
     }
 }
 
-fn directive(site: &Site, cluster_id: ClusterId, url: &str) -> v1::CacheDirective {
+fn directive(
+    site: &Site,
+    cluster_id: ClusterId,
+    url: &str,
+    deployed: &BTreeSet<&str>,
+) -> v1::CacheDirective {
     let mut peers = site.image_caches(&[]);
     // A cache that only a member's file lists keeps to the peers in its own file.
     let is_of_site = peers.iter().any(|peer| peer == url);
@@ -208,6 +215,7 @@ fn directive(site: &Site, cluster_id: ClusterId, url: &str) -> v1::CacheDirectiv
         copies: site.override_of(settings::IMAGE_COPIES).unwrap_or(0),
         source_timeout_seconds: site.setting(settings::SOURCE_TIMEOUT).unwrap_or(0),
         sources: Some(super::outside::source_settings(site)),
+        deployed: deployed.iter().map(|it| (*it).to_owned()).collect(),
         pins: site.image_pins.clone().into_iter().collect(),
         refused_certificates: site.refused_certificates().into_iter().collect(),
         otlp_endpoint: site.commanded(settings::OTLP_ENDPOINT.name).unwrap_or_default().to_owned(),

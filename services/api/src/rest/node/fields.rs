@@ -4,6 +4,7 @@ use bessemer_domain::State;
 use bessemer_domain::Timestamp;
 use bessemer_domain::model::node::{
     BootMode, Fault, JsonMap, Node, PlanKind, PowerState, PowerTarget, ProvisionState, StepStatus,
+    change_private_map,
 };
 use bessemer_runtime::text::legacy;
 use bessemer_wire::{mask, redact};
@@ -13,7 +14,6 @@ use uuid::Uuid;
 use super::interfaces::{hardware_type, kind};
 use super::raid;
 use crate::operations::instance_info::deploy_interface;
-
 use crate::rest::resource::{Context, Field, Resource};
 use crate::rest::shown::{FieldValue, Links, optional, text, texts};
 
@@ -67,10 +67,11 @@ const FIELDS: &[F] = &[
     F::new("conductor", 49, |node, context| optional(context.state.owner(node))).unsortable(),
     F::new("conductor_group", 46, |node, _| node.spec.conductor_group.as_str().into()),
     F::new("driver", 1, |node, _| hardware_type(&node.spec.driver).into()),
-    F::new("driver_info", 1, |node, _| mask::masked(&node.spec.driver_info).into()).unsortable(),
+    F::new("driver_info", 1, |node, context| shown(&node.spec.driver_info, context).into())
+        .unsortable(),
     F::new("driver_internal_info", 3, |node, context| resolved_info(context.state, node).into())
         .unsortable(),
-    F::new("instance_info", 1, |node, _| instance_info(node).into()).unsortable(),
+    F::new("instance_info", 1, |node, context| instance_info(node, context).into()).unsortable(),
     F::new("properties", 1, |node, _| FieldValue::Object(&node.spec.properties)).unsortable(),
     F::new("extra", 1, |node, _| FieldValue::Object(&node.spec.extra)).unsortable(),
     F::new("resource_class", 21, |node, _| text(&node.spec.resource_class)),
@@ -186,9 +187,19 @@ fn target_power_state(node: &Node) -> Option<&'static str> {
     })
 }
 
+/// The object with its secrets masked, and its URLs as they were given.
+fn shown(stored: &JsonMap, context: &Context<'_>) -> JsonMap {
+    let mut shown = mask::masked(stored);
+    let keys = context.asked.keys.as_ref();
+    change_private_map(&mut shown, &mut |kind, text| {
+        drop(bessemer_secrets::open_text(keys, kind, text))
+    });
+    shown
+}
+
 /// `instance_info` with its secrets and config drive masked.
-fn instance_info(node: &Node) -> JsonMap {
-    let mut info = mask::masked(&node.spec.instance_info);
+fn instance_info(node: &Node, context: &Context<'_>) -> JsonMap {
+    let mut info = shown(&node.spec.instance_info, context);
     if let Some(drive) = info.get_mut("configdrive") {
         *drive = mask::MASK.into();
     }

@@ -39,7 +39,10 @@ async fn management(
 ) -> Result<Management, Fault> {
     let node = reference(node)?;
     let look = |state: &State| {
-        node.find(state).map(|found| view(asked.project(), state, found).management.clone())
+        let seen = view(asked.project(), state, node.find(state)?);
+        Ok::<_, bessemer_wire::ApiError>(
+            bessemer_secrets::shown_node(rest.api.keys.as_ref(), &seen).management.clone(),
+        )
     };
     Ok(rest.api.look(Freshness::Latest, look).await??)
 }

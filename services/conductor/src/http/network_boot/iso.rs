@@ -4,14 +4,13 @@
 //! `deploy/ramdisk/build` reserves a placeholder file that begins with [`MARK`]. Its content is
 //! replaced as the ISO is served, so nothing is written, and any conductor can serve any node.
 
-use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::SystemTime;
 
 use axum::Extension;
@@ -85,19 +84,18 @@ struct Client {
 }
 
 /// An ISO's modification time, its length, and the offset of its placeholder.
-type CachedOffset = (SystemTime, u64, Option<u64>);
+pub(super) type CachedOffset = (SystemTime, u64, Option<u64>);
 
 /// Serves the deploy ISOs.
 #[derive(Debug)]
 pub(super) struct Isos {
     directory: Directory,
     ramdisk: DeployRamdisk,
-    places: Mutex<HashMap<PathBuf, CachedOffset>>,
 }
 
 impl Isos {
     pub(super) fn new(directory: Directory, ramdisk: DeployRamdisk) -> Self {
-        Self { directory, ramdisk, places: Mutex::default() }
+        Self { directory, ramdisk }
     }
 
     async fn find(&self, name: &str, client: Client) -> Result<Option<NodeFile>, Unavailable> {
@@ -144,7 +142,7 @@ impl Isos {
     fn file_of(&self, node: &Node, secret: Option<Uuid>) -> Option<NodeFile> {
         let prefix = self.ramdisk.prefix_for(node, None).ok()?;
         let network = StaticNetwork::read(&node.spec.network_data).ok()?;
-        let token = secret.map(|secret| ("token", format!("{}.{}", node.id, secret.simple())));
+        let token = secret.map(|secret| token_setting(node.id, secret));
         Some(self.file(&prefix, network, token))
     }
 
@@ -157,7 +155,7 @@ impl Isos {
         let site = self.ramdisk.site_settings(prefix);
         let mut text = network.as_ref().map(ToString::to_string).unwrap_or_default();
         let time = ("time", super::unix_minute().to_string());
-        for (key, value) in site.into_iter().chain(own).chain([time]) {
+        for (key, value) in own.into_iter().chain(site).chain([time]) {
             let line = format!("{key} {value}\n");
             if text.len() + line.len() <= StaticNetwork::BYTES_MAX {
                 text.push_str(&line);
@@ -170,8 +168,26 @@ impl Isos {
         let path = self.ramdisk.directory.join(prefix).join(NAME);
         NodeFile { path, content: content.into(), has_network: network.is_some() }
     }
+}
 
-    fn open(&self, path: PathBuf, needs_room: bool) -> io::Result<Iso> {
+fn token_setting(node: NodeId, secret: Uuid) -> (&'static str, String) {
+    ("token", format!("{node}.{}", secret.simple()))
+}
+
+impl DeployRamdisk {
+    /// Whether the node's ISO will have its boot token: the ISO has a placeholder, and the node's
+    /// network leaves room there. This may read the whole ISO.
+    pub(crate) fn carries_token(&self, node: &Node) -> bool {
+        let (key, value) = token_setting(node.id, Uuid::nil());
+        let network = StaticNetwork::read(&node.spec.network_data).ok().flatten();
+        let network = network.as_ref().map(ToString::to_string).unwrap_or_default();
+        let has_placeholder =
+            |prefix| self.open_iso(self.directory.join(prefix).join(NAME), true).is_ok();
+        format!("{network}{key} {value}\n").len() <= StaticNetwork::BYTES_MAX
+            && self.prefix_for(node, None).is_ok_and(has_placeholder)
+    }
+
+    fn open_iso(&self, path: PathBuf, needs_room: bool) -> io::Result<Iso> {
         let file = File::open(&path)?;
         let metadata = file.metadata()?;
         let (changed, size_bytes) = (metadata.modified()?, metadata.len());
@@ -216,7 +232,7 @@ pub(super) async fn serve(
         };
     let path = file.display().to_string();
     let served = isos.node_of_firmware(client).await.map(|node| Extension(Served::Iso(node)));
-    let opened = spawn_blocking(move || isos.open(file, has_network)).await;
+    let opened = spawn_blocking(move || isos.ramdisk.open_iso(file, has_network)).await;
     match opened.unwrap_or_else(|lost| Err(lost.into())) {
         Ok(iso) => {
             let size_bytes = iso.size_bytes;

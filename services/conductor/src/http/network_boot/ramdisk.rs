@@ -1,6 +1,8 @@
 //! The deploy ramdisks in `ramdisk_dir`, and the choice among them.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
@@ -47,6 +49,8 @@ pub(crate) struct DeployRamdisk {
     /// The members' URLs as machines reach them.
     pub(crate) api_urls: watch::Sender<Vec<String>>,
     transport: Transport,
+    /// The offset of each ISO's placeholder.
+    pub(super) places: Arc<Mutex<HashMap<PathBuf, super::iso::CachedOffset>>>,
 }
 
 impl DeployRamdisk {
@@ -67,7 +71,15 @@ impl DeployRamdisk {
             .filter_map(|it| Some((it, subdirectory(&directory, it)?)))
             .collect();
         let api_urls = watch::Sender::new(api_urls);
-        let ramdisk = Self { directory, architectures, has_iso, has_bootc, api_urls, transport };
+        let ramdisk = Self {
+            directory,
+            architectures,
+            has_iso,
+            has_bootc,
+            api_urls,
+            transport,
+            places: Arc::default(),
+        };
         for name in [KERNEL, RAMDISK] {
             let path = ramdisk.directory.join(name);
             tokio::fs::metadata(&path).await.map_err(|error| unusable(&path, &error))?;

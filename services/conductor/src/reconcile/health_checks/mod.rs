@@ -11,6 +11,7 @@ use std::time::Duration;
 use bessemer_domain::machine::rules::rollout::DueCheck;
 use bessemer_domain::model::ids::{NodeId, RolloutId};
 use bessemer_domain::model::rollout::HealthCheckKind;
+use bessemer_domain::model::secret::Private;
 use bessemer_domain::queries::rollout::due_checks;
 use bessemer_domain::{CommandBody, Timestamp};
 use bessemer_runtime::proxy::ProxyChoice;
@@ -58,7 +59,12 @@ async fn run_check(
     programs: &Programs,
     check: DueCheck,
 ) -> (RolloutId, NodeId) {
-    let DueCheck { rollout, node, kind, until } = check;
+    let DueCheck { rollout, node, mut kind, until } = check;
+    if let HealthCheckKind::Url(url) = &mut kind {
+        bessemer_secrets::open_text(cluster.keys.as_ref(), Private::Url, url);
+        // A sealed query has kept its placeholders.
+        kind = cluster.replica.look(|state| state.node(node).map(|it| kind.of(it))).unwrap_or(kind);
+    }
     let found = match &kind {
         HealthCheckKind::Url(url) => pages.ask(url, cluster.replica.state().site()).await,
         HealthCheckKind::Command(name) => programs.run(cluster, name, rollout, node).await,

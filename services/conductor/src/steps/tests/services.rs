@@ -45,6 +45,7 @@ pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions, logs: Lo
         inspection: Default::default(),
         http_url: Some("http://conductor".to_owned()),
         bmc_url: Some("http://conductor".to_owned()),
+        ramdisk: None,
         ramdisks: Ramdisks {
             iso: true,
             own_iso: true,

@@ -122,6 +122,7 @@ pub(super) fn conductor(
         replica: Replica::new(world.state.subscribe()),
         lease: lease.subscribe(),
         proposer: Arc::new(link.clone()),
+        keys: None,
     };
     let logs = Logs::new(SavedLogs::open(&Default::default()).unwrap(), cluster.replica.clone());
     let sessions = Sessions::new(cluster.clone(), logs.clone());

@@ -28,7 +28,11 @@ async fn selection_skips_an_allocated_node_and_a_name_deploys_it_with_a_warning(
     let output = site.succeeds(&format!("{rollout} --select state=available --wait")).await;
     assert!(output.contains("is allocated to job"), "{output}");
     assert!(deployment_id(&site, "two").await.is_some());
-    site.fails(&format!("{deploy} --select state=available"), &["is allocated: taken"]).await;
+    site.fails(
+        &format!("{deploy} --select state=available"),
+        &["is skipped: 1 allocated node (taken)"],
+    )
+    .await;
     assert_eq!(deployment_id(&site, "taken").await, None);
 
     let output = site.succeeds(&format!("{deploy} taken")).await;

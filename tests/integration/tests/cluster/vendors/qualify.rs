@@ -142,6 +142,8 @@ async fn start_agent(home: &Path, url: &str) -> Option<Child> {
     let mut agent = Command::new(binary("bessemer-agent"));
     agent.args(["--mac", MAC, "--disk", "disk", "--state-dir", "memory"]).current_dir(home);
     agent.env("BESSEMER_API_URLS", setting("api_urls")?);
+    std::fs::create_dir_all(home.join("memory")).unwrap();
+    std::fs::write(home.join("memory/boot-token"), setting("token")?).unwrap();
     agent.env("BESSEMER_CA_SHA256", setting("ca_sha256")?);
     Some(agent.stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap())
 }

@@ -138,18 +138,22 @@ pub(super) fn record_image_digest(run: &mut Run) {
 
 /// Replaces a recorded drive and puts it back, because the search has no keys and its oracles read
 /// the drives. The cores of releases cannot read the command.
-pub(super) fn reseal_config_drive(run: &mut Run) {
-    let drives: Vec<_> = run.state.config_drives().map(|(at, it)| (at, it.clone())).collect();
+pub(super) fn reseal_request(run: &mut Run) {
+    let drives: Vec<_> = run.state.stored_requests().collect();
     if drives.is_empty() {
         return;
     }
     let (holder, drive) = run.pick(&drives);
     let mut resealed = drive.clone();
-    resealed.user_data = Some("sealed:v1:next".to_owned());
-    for drive in [resealed, drive].map(Box::new) {
+    resealed
+        .spec
+        .config_drive
+        .iter_mut()
+        .for_each(|it| it.user_data = Some("sealed:v1:next".to_owned()));
+    for request in [resealed, drive].map(Box::new) {
         let node = if let DriveHolder::Node(id, _) = holder { run.state.node(id) } else { None };
         let node_version = node.map_or(0, |it| it.version);
-        run.report(CommandBody::ResealConfigDrive { holder, node_version, drive });
+        run.report(CommandBody::ResealRequest { holder, node_version, request });
     }
 }
 

@@ -54,7 +54,7 @@ generators! {
     CorrectClock: 2 => cluster::correct_clock;
     ChangeSite: 12 => cluster::change_site;
     RecordImageDigest: 8 => cluster::record_image_digest;
-    ResealConfigDrive: 3 => cluster::reseal_config_drive;
+    ResealRequest: 3 => cluster::reseal_request;
     ReleaseHolds: 15 => cluster::release_holds;
 
     RegisterConductor: 10 => cluster::register_conductor;

@@ -68,7 +68,7 @@ impl<'a> Search<'a> {
             Condition::NoDuplicate,
             Condition::Controlled,
         ];
-        if state.site.override_of(EXCLUDE_CRITICAL) == Some(true) {
+        if state.site.setting(EXCLUDE_CRITICAL) == Some(true) {
             current.push(Condition::Healthy);
         }
         Ok(Self { state, spec, own_nodes_only, requested, current })
@@ -76,15 +76,20 @@ impl<'a> Search<'a> {
 
     /// The nodes that meet all conditions, each once, in order of preference: the one with the
     /// allocation's name, and then the candidates, or else those that have been available longest.
+    /// Of the latter, those that need a full erasure for this owner come last.
     pub(super) fn eligible(&self) -> impl Iterator<Item = &'a Node> {
         let Self { state, spec, .. } = *self;
+        let needs_erasure = move |node: &Node| state.needs_erasure_for(node, &spec.owner);
         let others: Box<dyn Iterator<Item = &Node>> = if !spec.candidate_nodes.is_empty() {
             Box::new(spec.candidate_nodes.iter().filter_map(|id| state.node(*id)))
         } else if !spec.resource_class.is_empty() {
-            Box::new(state.offered(&spec.resource_class))
+            let offered = move |erases| {
+                state.offered(&spec.resource_class).filter(move |it| needs_erasure(it) == erases)
+            };
+            Box::new(offered(false).chain(offered(true)))
         } else {
             let mut offered: Vec<_> = state.nodes().filter(|it| it.is_offered()).collect();
-            offered.sort_by_key(|it| (it.provision.since, it.id));
+            offered.sort_by_cached_key(|it| (needs_erasure(it), it.provision.since, it.id));
             Box::new(offered.into_iter())
         };
         let named = spec.name.as_ref().and_then(|name| state.node_by_name(name));

@@ -1,7 +1,7 @@
 //! The rules for changing a node or port while the node's ports are managed.
 
 use crate::machine::{Event, State, Subject};
-use crate::model::network::{Backend, Link, SWITCHPORT, Switchport};
+use crate::model::network::{Backend, Link, Network, SWITCHPORT, Switchport};
 use crate::model::node::{Node, NodeSpec, PlanKind, ProvisionState};
 use crate::model::port::PortSpec;
 use crate::model::{Invalid, Rejection};
@@ -93,12 +93,19 @@ fn check_no_vif(state: &State, subject: &Subject) -> Result<(), Invalid> {
     })
 }
 
-/// Rejects deleting a node whose ports would stay on a service network.
+/// Rejects deleting a node whose ports would stay on a service network, or in a tenant's VLANs,
+/// which another project could then get.
 pub(in crate::machine::decide) fn check_delete(
     state: &State,
     node: &Node,
 ) -> Result<(), Rejection> {
     let attachment = state.attachment(node.id);
+    let applied = attachment.applied.as_ref();
+    if applied.is_some_and(|it| it.network == Network::Tenant && it.usage.is_some()) {
+        let reason = "has ports in a tenant's VLANs; undeploy it, or set its network interface to \
+                      `noop` to leave them there";
+        return Err(Invalid::new("node", &node.label(), reason).into());
+    }
     let is_placed = attachment.pending.is_none()
         && attachment.applied.as_ref().is_none_or(|it| !it.network.is_service());
     if is_placed || node.maintenance.is_some() {

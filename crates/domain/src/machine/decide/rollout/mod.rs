@@ -1,5 +1,6 @@
 //! Rollouts: node selection, operator commands, and progress in response to other events.
 
+mod canary;
 pub(crate) mod runbook;
 mod turns;
 
@@ -13,14 +14,14 @@ use super::decision::Decision;
 use super::guards::known;
 use super::{conductor, occupant, operation, provision};
 use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, schedule, stages};
-use crate::machine::{Event, State, Subject};
+use crate::machine::{Command, Event, State, Subject};
 use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId, RolloutId};
 use crate::model::node::{Node, Verb};
 use crate::model::operation::OperationKind;
 use crate::model::order::Terms;
 use crate::model::rollout::{
-    HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
-    Standing,
+    HealthCheckKind, NO_DRIFT, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec,
+    RolloutVerb, Stage, Standing,
 };
 use crate::model::{Cause, Invalid, Refused, Rejection};
 
@@ -56,7 +57,7 @@ pub(super) fn create(
     }
     let plan = plan(state, spec, nodes, image_bytes, terms)?;
     // A fleet that has no drift is a success.
-    if plan.nodes.is_empty() && plan.skipped.iter().all(|it| it.reason != runbook::NO_DRIFT) {
+    if plan.nodes.is_empty() && plan.skipped.iter().all(|it| it.reason != NO_DRIFT) {
         let first = plan.skipped.first().map_or("none was named", |skipped| &skipped.reason);
         let reason = format!("include no eligible node: {first}");
         let invalid = Invalid::new("nodes", &nodes.len().to_string(), reason);
@@ -113,10 +114,15 @@ pub(crate) fn plan(
             return Err("is held since a restore".to_owned());
         }
         state.check_allocation(node, terms).map_err(|it| it.to_string())?;
+        check_selected(state, node, terms)?;
         if let Some(runbooks) = &runbooks {
             return runbooks.check(state, node);
         }
         provision::check_no_system(state, node, spec.verb)?;
+        if spec.verb == Verb::Rebuild {
+            let terms = super::tenure::terms_of_rebuild(state, node, Some(&spec.deployment), terms);
+            state.check_same_tenant(node, &terms).map_err(|it| stored_text(&it.rejection))?;
+        }
         let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
             Some(reason) => Err(reason),
@@ -145,6 +151,11 @@ pub(crate) fn plan(
     Ok(plan)
 }
 
+fn check_selected(state: &State, node: &Node, terms: &Terms) -> Result<(), &'static str> {
+    let set_aside = terms.selection.and_then(|it| state.set_aside(node, it.includes_protected));
+    set_aside.map_or(Ok(()), |it| Err(it.1))
+}
+
 fn check_request(spec: &RolloutSpec, terms: &Terms) -> Result<(), Invalid> {
     terms.rollout.iter().try_for_each(|options| options.check())?;
     if terms.rollout.as_ref().is_none_or(|options| options.runbooks.is_empty()) {
@@ -156,15 +167,21 @@ fn check_request(spec: &RolloutSpec, terms: &Terms) -> Result<(), Invalid> {
     spec.check_limits()
 }
 
-pub(super) fn steer(state: &State, id: RolloutId, verb: RolloutVerb) -> Decision {
+pub(super) fn steer(
+    state: &State,
+    command: &Command,
+    id: RolloutId,
+    verb: RolloutVerb,
+) -> Decision {
     let rollout = known_rollout(state, id)?;
     let standing = match verb {
         RolloutVerb::Pause => Standing::Paused,
         RolloutVerb::Resume => Standing::Running,
         RolloutVerb::Abort => Standing::Aborted,
     };
+    let accepted = canary::accept(state, command, rollout).filter(|_| verb == RolloutVerb::Resume);
     if rollout.standing == standing {
-        return Ok(Vec::new());
+        return Ok(accepted.collect());
     }
     // A stopped rollout starts no nodes; pausing it would only hide the reason.
     let is_held = verb == RolloutVerb::Pause && matches!(rollout.standing, Standing::Stopped(_));
@@ -176,7 +193,8 @@ pub(super) fn steer(state: &State, id: RolloutId, verb: RolloutVerb) -> Decision
         }
         .into());
     }
-    Ok(vec![(Subject::Rollout(id), Event::RolloutStateChanged { standing })])
+    let moved = (Subject::Rollout(id), Event::RolloutStateChanged { standing });
+    Ok([moved].into_iter().chain(accepted).collect())
 }
 
 /// Records a conductor's health check of a node: passed or timed out.
@@ -247,7 +265,8 @@ pub(crate) fn follow(
         };
         // The search of a schedule is not repeated for each event of a running node.
         if end.is_some() || turns.is_some() {
-            return end.into_iter().map(of).collect();
+            let stop = end.as_ref().and_then(|_| canary::stop_if_silent(state, rollout, node));
+            return stop.into_iter().chain(end).map(of).collect();
         }
     }
     let moved = |standing| vec![of(Event::RolloutStateChanged { standing })];
@@ -267,8 +286,13 @@ pub(crate) fn follow(
 
 /// Starts a node's turn, under the same rules as any other order.
 fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> {
+    let terms = state.rollout_terms.get(&rollout.id).cloned().unwrap_or_default();
     if let Some(runbook) = state.rollout_turns(rollout.id).and_then(|it| it.schedule.runbook_of(id))
     {
+        if let Some(Err(reason)) = state.node(id).map(|it| check_selected(state, it, &terms)) {
+            let skipped = Event::RolloutNodeSkipped { node: id, reason: reason.to_owned() };
+            return vec![(Subject::Rollout(rollout.id), skipped)];
+        }
         return runbook::begin(state, rollout, id, runbook);
     }
     if let Some(node) = state.node(id)
@@ -278,10 +302,11 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
     }
 
     let mut events = vec![(Subject::Rollout(rollout.id), Event::RolloutNodeBegun { node: id })];
-    let terms = state.rollout_terms.get(&rollout.id).cloned().unwrap_or_default();
-    match turn(state, (rollout.deployment_of(id), rollout.id), &rollout.spec, &terms, id) {
+    let is_canary = rollout.succeeded() < rollout.spec.limits.canary as usize;
+    let origin = (rollout.deployment_of(id), rollout.id);
+    match turn(state, origin, &rollout.spec, &terms, id, is_canary && rollout.pending() > 1) {
         Ok(mut asked) => {
-            if rollout.succeeded() < rollout.spec.limits.canary as usize {
+            if is_canary {
                 super::kexec::mark_canary(&mut asked);
             }
             events.extend(asked);
@@ -296,19 +321,23 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
 }
 
 /// The events of a node's turn, or of its preview. `origin` has the ids of the deployment and the
-/// rollout.
+/// rollout. `is_canary` is true if other nodes depend on its result.
 pub(crate) fn turn(
     state: &State,
     origin: (PlanId, RolloutId),
     spec: &RolloutSpec,
     terms: &Terms,
     id: NodeId,
+    is_canary: bool,
 ) -> Decision {
     let RolloutSpec { verb, deployment, .. } = spec;
     let node = known(state, id)?;
     let rebuild = super::tenure::terms_of_rebuild(state, node, Some(deployment), terms);
     let terms = if *verb == Verb::Rebuild { &rebuild } else { terms };
-    let events = provision::deploy_in_turn(state, origin.0, node, *verb, deployment, terms)?;
+    let awaits_boot = is_canary && canary::awaits_boot(state, spec, node);
+    let mut events =
+        provision::deploy_in_turn(state, origin.0, node, *verb, deployment, terms, awaits_boot)?;
+    events.extend(super::tenure::renewed_allocation(state, node, terms));
     let events = events.into_iter().map(|event| (Subject::Node(id), event)).collect();
     let mut events = super::terms::apply(state, terms, events)?;
     let kind = OperationKind::Provision(*verb);

@@ -23,10 +23,8 @@ use crate::model::node::{
 use crate::model::observation::NOT_VERIFIED;
 use crate::model::operation::OperationKind;
 use crate::model::order::Terms;
-use crate::model::rollout::{Rollout, RolloutOptions};
+use crate::model::rollout::{NO_DRIFT, Rollout, RolloutOptions};
 use crate::model::template::TemplateSpec;
-
-pub(super) const NO_DRIFT: &str = "has no drift";
 
 /// The runbooks of a rollout, each parsed once for all nodes.
 pub(crate) struct Runbooks<'a> {

@@ -60,8 +60,10 @@ pub(super) fn start_lease(state: &State, node: &Node, effects: &Effects) -> Even
     let old = Tenure::of(&node.spec);
     let new = Tenure::of(&spec);
     let instance = transfers(state, node, |item, from| {
-        let is_older =
-            matches!(item, Item::Disks | Item::Preparation | Item::Medium | Item::MediumRequest);
+        let is_older = matches!(
+            item,
+            Item::Disks | Item::Data | Item::Preparation | Item::Medium | Item::MediumRequest
+        );
         (!is_older && (*from == old || *from == old.prepared())).then(|| new.clone())
     });
     let update = Event::NodeUpdated { name: node.name.clone(), spec: spec.into() };

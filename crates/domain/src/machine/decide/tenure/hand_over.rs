@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Events, of_node};
 use crate::machine::decide::decision::Decision;
 use crate::machine::decide::guards::known;
+use crate::machine::rules::tenancy::erasure::awaits_erasure;
 use crate::machine::{Event, State, Subject};
 use crate::model::Invalid;
 use crate::model::allocation::AllocationSpec;
@@ -23,16 +24,23 @@ use crate::model::node::{Node, NodeSpec, ProvisionState};
 use crate::model::order::Terms;
 use crate::model::tenure::{Item, Party, Tenure, Transfer};
 
-/// The transfers that give each tenure of each item to its `heir`.
+/// The transfers that give each tenure of each item to its `heir`. The data on the disks goes with
+/// the system that has them.
 pub(super) fn transfers(
     state: &State,
     node: &Node,
     heir: impl Fn(&Item, &Tenure) -> Option<Tenure>,
 ) -> Vec<Transfer> {
     let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    let system = state.deployments(node).next().filter(|_| state.occupies_disks(node));
+    let heir_of_system = system.map(Item::System).and_then(|item| {
+        let from = state.label(node, &item).iter().next()?;
+        Some(state.served(node, &heir(&item, from).filter(|to| to != from)?))
+    });
     for item in state.items(node) {
         for from in state.label(node, &item).iter() {
-            if let Some(to) = heir(&item, from).filter(|it| it != from) {
+            let with_system = heir_of_system.clone().filter(|_| item == Item::Data);
+            if let Some(to) = with_system.or_else(|| heir(&item, from)).filter(|it| it != from) {
                 all.entry((from.clone(), to)).or_default().insert(item.clone());
             }
         }
@@ -137,10 +145,15 @@ fn explicit(state: &State, node: &Node, spec: NodeSpec, caller: Option<&str>) ->
         false => vec![old.clone()],
     };
     let is_free = state.deployments(node).next().is_none();
+    let is_running =
+        !givers.is_empty() && !awaits_erasure(node) && node.pending_deployment().is_none();
     let mut all = transfers(state, node, |item, from| {
         let is_prepared = is_free && item.can_be_prepared() && *from == old.prepared();
         if caller.is_some_and(|it| !from.admits(it)) {
             None
+        } else if *item == Item::Data && old == new && is_running && caller.is_none() {
+            // The instance or the allocation may name another project than at the deployment.
+            Some(state.served(node, &new))
         } else if is_prepared {
             Some(if new.is_lease() { new.clone() } else { new.prepared() })
         } else if *item != Item::Preparation && givers.iter().any(|it| it.has_tenant_of(from)) {

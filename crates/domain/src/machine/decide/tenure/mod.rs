@@ -12,9 +12,9 @@ use crate::machine::rules::tenancy::Derivation;
 use crate::machine::{CommandBody, Event, ProvisionVerb, State, Subject};
 use crate::model::Rejection;
 use crate::model::ids::NodeId;
-use crate::model::node::{DeploymentSpec, Node, ProvisionState, Trigger, Verb};
-use crate::model::order::Terms;
-use crate::model::tenure::Tenure;
+use crate::model::node::{DeploymentSpec, Node, PlanKind, ProvisionState, Trigger, Verb};
+use crate::model::order::{AllocationCondition, Terms};
+use crate::model::tenure::{Item, Tenure};
 
 type Events = Vec<(Subject, Event)>;
 
@@ -33,8 +33,18 @@ pub(crate) struct Effects {
 }
 
 /// The functions that follow each decision. Each sees the events of those before it.
-pub(crate) const FOLLOWERS: [fn(&State, &Node, &Effects) -> Events; 4] =
-    [automatic::end_lease, automatic::start_lease, sweep::pass_on, sweep::sweep];
+pub(crate) const FOLLOWERS: [fn(&State, &Node, &Effects) -> Events; 5] =
+    [automatic::end_lease, automatic::start_lease, sweep::pass_on, sweep::sweep, label_data];
+
+/// Adds the users of a deployment or an adoption to the label of the disks, once it may write them.
+fn label_data(state: &State, node: &Node, _: &Effects) -> Events {
+    let may_write = node.current_step().is_some_and(|(plan, ..)| {
+        [PlanKind::Deploy, PlanKind::Adopt].contains(&plan.kind) && !plan.awaits_erasure()
+    });
+    let users = if may_write { state.unrecorded_users(node) } else { Vec::new() };
+    let label = |user| Event::NodeLabelled { items: vec![Item::Data], tenure: Some(user) };
+    of_node(node, users.into_iter().map(label))
+}
 
 impl Effects {
     /// Reads the events of a decision, which are not folded into `state` yet.
@@ -93,6 +103,9 @@ pub(super) fn complete(
         {
             added.extend(of_node(node, hand_over::implied(state, node, spec)));
         }
+        if matches!(event, Event::DeploymentRequested { .. }) {
+            added.extend(of_node(node, renewed_allocation(state, node, terms)));
+        }
     }
     if !terms.keeps_labels {
         added.extend(writes::labels(state, body, terms, events));
@@ -108,6 +121,15 @@ pub(super) fn complete(
     added.extend(automatic::mark(state, body, terms)?);
     events.extend(added);
     Ok(())
+}
+
+/// An allocation without an owner belongs to the tenure of the order that deploys for it.
+pub(super) fn renewed_allocation(state: &State, node: &Node, terms: &Terms) -> Option<Event> {
+    let AllocationCondition::Is(id) = terms.allocation? else { return None };
+    let current = Tenure::of(&node.spec);
+    let is_older = !state.label(node, &Item::Allocation).belongs_to(&current);
+    (is_older && state.allocation(id)?.spec.owner.is_empty())
+        .then(|| Event::NodeLabelled { items: vec![Item::Allocation], tenure: Some(current) })
 }
 
 /// The terms of a command, with the label of a rebuild.

@@ -95,5 +95,5 @@ pub fn check_deployment(state: &State, node: &Node, spec: &DeploymentSpec) -> Re
     if node.spec.network_backend().is_none() {
         return Ok(());
     }
-    check_plan(state, node, &Plan::deploy(PlanId::new(Uuid::nil()), &spec.detected()))
+    check_plan(state, node, &state.deploy_plan(PlanId::new(Uuid::nil()), node, spec))
 }

@@ -8,7 +8,10 @@ use crate::machine::State;
 use crate::model::Timestamp;
 use crate::model::ids::{NodeId, RolloutId};
 use crate::model::node::{Node, ProvisionState};
-use crate::model::rollout::{HealthCheckKind, Limits, Rollout, Stage, Standing};
+use crate::model::order::Terms;
+use crate::model::rollout::{
+    HealthCheckKind, Limits, NO_DRIFT, ON_REQUEST, Rollout, Stage, Standing,
+};
 
 /// A rollout's next action.
 #[derive(Debug, PartialEq, Eq)]
@@ -134,6 +137,22 @@ pub fn stages<'a>(
     });
     let skipped = rollout.plan.skipped.iter();
     included.chain(skipped.map(|it| (it.node, Stage::Skipped, it.reason.as_str())))
+}
+
+/// Whether a skip for this reason has left a node that its caller named without the work it needs.
+#[must_use]
+pub fn is_missed(terms: Option<&Terms>, reason: &str) -> bool {
+    terms.is_none_or(|it| it.selection.is_none())
+        && reason != NO_DRIFT
+        && !reason.starts_with(ON_REQUEST)
+}
+
+impl State {
+    /// The terms of a rollout, unless they are the default.
+    #[must_use]
+    pub fn terms_of_rollout(&self, id: RolloutId) -> Option<&Terms> {
+        self.rollout_terms.get(&id)
+    }
 }
 
 /// The health check that an in-flight node must pass; `None` until the node is `active`, or if the

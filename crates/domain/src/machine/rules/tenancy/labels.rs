@@ -9,7 +9,6 @@ use crate::machine::record::tenures::is_routine;
 use crate::machine::rules::network::shared_vlans;
 use crate::model::network::{Backend, Switchport, Vif};
 use crate::model::node::{Deployment, ManagementChange, Node};
-use crate::model::order::Terms;
 use crate::model::tenure::{Item, Label, Party, Tenure};
 use crate::model::{Problem, Reason, Revision};
 
@@ -117,32 +116,6 @@ impl Tenures {
     /// An operator allocates the site's own nodes for any project.
     pub(crate) fn is_uncleaned_for(&self, node: &Node, project: &str) -> bool {
         self.awaits_cleaning(node) && !self.remains(node).all(|it| it.admits(project))
-    }
-
-    /// The warning for a deployment that replaces the system of an earlier lessee.
-    pub(crate) fn handover_warning(
-        &self,
-        state: &State,
-        node: &Node,
-
-        terms: &Terms,
-    ) -> Option<String> {
-        let is_foreign = self.inherited(state, node) == Some(Inherited::FromLessee);
-        let current = Tenure::of(&node.spec);
-        let takes_system = terms.labels.iter().all(|it| it.system.belongs_to(&current));
-        let consequence = match takes_system {
-            true => "; undeploy a node before you hand it over",
-            false => {
-                ", and stays that lessee's because it keeps its config drive or other private \
-                 parts; name an image and reset config-drive, deploy-steps and options, or undeploy"
-            }
-        };
-        (is_foreign && (takes_system || !node.spec.lessee.is_empty())).then(|| {
-            format!(
-                "the deployment replaces an earlier lessee's system without cleaning its \
-                 data{consequence}"
-            )
-        })
     }
 
     /// Whether the VIF is not that of the system which the node is to run.

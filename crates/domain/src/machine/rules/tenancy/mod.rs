@@ -1,5 +1,6 @@
 //! The questions about a node's tenants that other rules ask.
 
+pub(crate) mod erasure;
 mod labels;
 mod rebuild;
 
@@ -57,6 +58,7 @@ impl State {
         let mut all = vec![
             Item::InstanceName,
             Item::Disks,
+            Item::Data,
             Item::Preparation,
             Item::Plan,
             Item::Error,
@@ -105,6 +107,19 @@ impl State {
         let holder = node.allocation.and_then(|id| self.allocation(id)).map(|it| &*it.spec.owner);
         holder.is_some_and(|it| !["", node.spec.tenant()].contains(&it))
             && !self.label(node, &Item::Allocation).belongs_to(&Tenure::of(&node.spec))
+    }
+
+    /// Whether the tenant's system was neither deployed in the tenure of the node's allocation, nor
+    /// by an order that named it.
+    pub(crate) fn has_stale_allocation(&self, node: &Node) -> bool {
+        let allocation = self.label(node, &Item::Allocation);
+        let is_later = |request: &Tenure| request.is_lease() && !allocation.belongs_to(request);
+        let mut requests = self.deployments(node).map(|id| self.label(node, &Item::Deployment(id)));
+        let holder = node.allocation.and_then(|id| self.allocation(id)).map(|it| &*it.spec.owner);
+        match holder {
+            Some("") => requests.any(|label| label.iter().any(is_later)),
+            _ => self.has_foreign_allocation(node) && self.user_of(node) == node.spec.tenant(),
+        }
     }
 
     /// The project for which an operator or a scheduler uses the node: the holder of an ownerless

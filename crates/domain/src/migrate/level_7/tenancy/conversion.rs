@@ -48,7 +48,7 @@ impl Conversion<'_> {
         let user = of.recorded_user();
         let is_free = node.deployment.is_none() && node.spec.lessee.is_empty();
         Some(match item {
-            Item::Extra(_) | Item::History => return None,
+            Item::Extra(_) | Item::Data | Item::History => return None,
             Item::Disks => self.of_disks()?,
             Item::Preparation => {
                 let is_used = old.is_used_by_owner || node.machine.staged.is_some();

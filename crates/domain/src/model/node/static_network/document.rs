@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::subnet;
 use crate::model::json::JsonMap;
 use crate::model::node::static_network::error::NetworkDataError;
+use crate::model::port::MacAddress;
 
 const NUMBERS: [&str; 3] = ["mtu", "vlan_id", "bond_miimon"];
 const NAMES: [&str; 5] = ["id", "type", "link", "vlan_link", "bond_links"];
@@ -25,6 +26,38 @@ pub(super) fn normalized(key: &str, value: &Value) -> Value {
         Value::Number(_) if key == "netmask" || NAMES.contains(&key) => value.to_string().into(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value.clone(),
     }
+}
+
+/// The document with what cloud-init requires and the deploy ramdisk does not: lists in place of
+/// null, MAC addresses with colons, and an address for each VLAN.
+pub(in crate::model::node) fn for_cloud_init(document: &JsonMap) -> JsonMap {
+    let mut document: JsonMap = document
+        .iter()
+        .filter(|it| !it.1.is_null())
+        .map(|(key, it)| (key.clone(), normalized(key, it)))
+        .collect();
+    let Some(Value::Array(links)) = document.get_mut("links") else { return document };
+    for link in links.iter_mut() {
+        for key in ["ethernet_mac_address", "vlan_mac_address"] {
+            let text = link[key].as_str().filter(|it| !it.contains(':'));
+            if let Some(address) = text.and_then(|it| it.parse::<MacAddress>().ok()) {
+                link[key] = address.to_string().into();
+            }
+        }
+    }
+    let given = links.clone();
+    let find = |id: &Value| given.iter().find(|link| link["id"] == *id);
+    for link in
+        links.iter_mut().filter(|it| it["type"] == "vlan" && it["vlan_mac_address"].is_null())
+    {
+        // A bond without an address takes that of its first member.
+        let Some(parent) = find(&link["vlan_link"]) else { continue };
+        let mut carriers = [Some(parent), find(&parent["bond_links"][0])].into_iter().flatten();
+        if let Some(address) = carriers.find_map(|it| it.get("ethernet_mac_address")) {
+            link["vlan_mac_address"] = address.clone();
+        }
+    }
+    document
 }
 
 /// Names the format of a document that is written for another tool.

@@ -1,0 +1,43 @@
+//! Up to level 8, a node did not record whose data its disks hold after a cleaning.
+//!
+//! Today's folds read the events of that level. The conversion replaces all that they have derived
+//! about this data, so that a snapshot and its events give the same state.
+
+use crate::machine::State;
+use crate::model::FeatureLevel;
+use crate::model::node::{Node, Step};
+use crate::model::tenure::{Item, Label, Party, Tenure};
+
+pub(super) const LAST: FeatureLevel = FeatureLevel(8);
+
+pub(super) fn convert(state: &mut State) {
+    for id in state.records.keys().copied().collect::<Vec<_>>() {
+        let node = &state.records[&id].node;
+        let data = data_of(state, node);
+        let is_staged = node.machine.staged.is_some() || node.is_staging();
+        let staged = is_staged.then(|| Tenure::of(&node.spec).of_owner());
+        let record = &mut state.records[&id];
+        let tenures = &mut record.parts_mut().tenures;
+        tenures.set(Item::Data, data);
+        tenures.staged = staged;
+        record.shrink();
+    }
+}
+
+fn data_of(state: &State, node: &Node) -> Label {
+    let tenures = state.tenures(node);
+    let is_erased = state
+        .last_erasure(node.id)
+        .is_some_and(|it| !it.is_outdated && it.report.step == Step::EraseDevices.to_string());
+    let deployments = state.deployments(node).filter(|_| node.pending_deployment().is_none());
+    let systems = deployments.flat_map(|id| tenures.label(&Item::System(id)).iter());
+    let mut all: Vec<_> = systems.map(|it| state.served(node, it)).collect();
+    all.extend(tenures.label(&Item::Disks).iter().cloned());
+    if !is_erased && !tenures.history.is_empty() {
+        // The node has changed hands, and the earlier tenant is not on record.
+        all.push(Tenure { tenant: Party::Unknown, owner: Party::Unknown });
+    } else if !is_erased && all.is_empty() {
+        all.push(Tenure::of(&node.spec).of_owner());
+    }
+    all.iter().collect()
+}

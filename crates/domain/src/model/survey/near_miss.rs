@@ -1,0 +1,81 @@
+//! The entries of `skip_block_devices` that match no disk, and would with a common mistake corrected.
+//! An entry that resembles no disk may be meant for other machines of a fleet.
+
+use serde_json::json;
+
+use super::Survey;
+use crate::model::disks::{Hints, selected};
+use crate::model::node::{Disk, DiskPolicy};
+use crate::model::{Problem, Reason};
+
+const GIB: u64 = 1 << 30;
+const GB: u64 = 1_000_000_000;
+
+/// A shorter model is part of too many others.
+const MODEL_CHARACTERS_MIN: usize = 4;
+
+/// The disks that the entry would match with its size in GB, or its model as a part of theirs.
+#[must_use]
+pub fn resembled(entry: &Hints, survey: &Survey) -> Vec<Disk> {
+    let disks = survey.plain_disks();
+    if !selected(entry, &disks).is_empty() {
+        return Vec::new();
+    }
+    disks.into_iter().filter(|disk| resembles(entry, disk)).collect()
+}
+
+fn resembles(entry: &Hints, disk: &Disk) -> bool {
+    let mut entry = entry.clone();
+    let own = disk.model.to_lowercase();
+    entry.retain(|name, value| {
+        let given = value.trim().to_lowercase();
+        let is_part =
+            |part: &str, whole: &str| part.len() >= MODEL_CHARACTERS_MIN && whole.contains(part);
+        let has_operator = ["<", "s=", "s!", "s<", "s>"].iter().any(|it| given.starts_with(it));
+        name != "model" || has_operator || !(is_part(&given, &own) || is_part(&own, &given))
+    });
+    let gigabytes = [disk.size_bytes / GB, (disk.size_bytes + GB / 2) / GB];
+    let sizes = gigabytes.map(|it| it.saturating_mul(GIB)).into_iter().chain([disk.size_bytes]);
+    let variants: Vec<_> = sizes.map(|size_bytes| Disk { size_bytes, ..disk.clone() }).collect();
+    entry.is_empty() || !selected(&entry, &variants).is_empty()
+}
+
+/// The refusal for the first entry that resembles a disk which nothing else protects.
+#[must_use]
+pub fn check(policy: &DiskPolicy, survey: &Survey) -> Option<Problem> {
+    policy.skip.iter().find_map(|entry| {
+        let disk = resembled(entry, survey).into_iter().find(|it| !policy.skips(it))?;
+        let message = format!(
+            "properties.skip_block_devices protects {}, which matches no disk but resembles {disk}: \
+             its size is {} GiB, and its whole model is `{}`. Correct the entry, or remove it",
+            json!(entry),
+            disk.size_bytes / GIB,
+            disk.model
+        );
+        Some(Problem::new(Reason::ProtectedDiskMissing, message))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entry_resembles_a_disk_by_gigabytes_or_a_part_of_its_model() {
+        let model = "SAMSUNG MZ7L3480".to_owned();
+        let disk = Disk { size_bytes: 480_103_981_056, model, ..Disk::default() };
+        for (entry, expected) in [
+            (json!({"size": "480"}), true),
+            (json!({"size": ">= 450"}), true),
+            (json!({"model": "mz7l3480"}), true),
+            (json!({"model": "ATA SAMSUNG MZ7L3480", "size": "480"}), true),
+            (json!({"model": "MZ7L3480", "size": "960"}), false),
+            (json!({"model": "s== MZ7L3480"}), false),
+            (json!({"model": "DELLBOSS VD"}), false),
+            (json!({"size": ">= 1000"}), false),
+        ] {
+            let hints = serde_json::from_value(entry.clone()).unwrap();
+            assert_eq!(resembles(&hints, &disk), expected, "{entry}");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! A machine serves a tenant only when its disks hold no other tenant's data.
+
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{FieldChange, ProvisionState, Step};
+use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::{CommandBody, Event};
+use serde_json::json;
+
+use crate::world::{World, deployment};
+
+/// Runs an order to its end, and returns whether it has erased all data.
+fn erases(world: &mut World, verb: ProvisionVerb) -> bool {
+    let before = world.history.len();
+    world.verb(verb).unwrap();
+    world.settle();
+    let state = world.node().provision.state;
+    assert!([ProvisionState::Active, ProvisionState::Available].contains(&state), "{state}");
+    world.events().skip(before).any(|event| {
+        matches!(event, Event::PlanStarted { plan } if plan.steps.iter().any(|it| it.step == Step::EraseDevices))
+    })
+}
+
+fn deploy() -> ProvisionVerb {
+    ProvisionVerb::Deploy(Box::new(deployment()))
+}
+
+fn lease(world: &mut World, lessee: &str) {
+    world.update(FieldChange::Lessee(lessee.to_owned())).unwrap();
+}
+
+#[test]
+fn one_owner_and_a_lessee_that_stays_pay_nothing() {
+    let mut world = World::available();
+    world.update(FieldChange::Owner("ops".to_owned())).unwrap();
+    for verb in [
+        deploy(),
+        ProvisionVerb::Rebuild(None),
+        ProvisionVerb::Undeploy,
+        deploy(),
+        ProvisionVerb::Undeploy,
+    ] {
+        assert!(!erases(&mut world, verb));
+    }
+    lease(&mut world, "a");
+    assert!(erases(&mut world, deploy()), "the owner's data is not for a lessee");
+    assert!(!erases(&mut world, ProvisionVerb::Undeploy) && !erases(&mut world, deploy()));
+}
+
+#[test]
+fn the_cleaning_or_else_the_next_deployment_erases_once() {
+    for changes_first in [true, false] {
+        let mut world = World::available();
+        lease(&mut world, "a");
+        erases(&mut world, deploy());
+        lease(&mut world, if changes_first { "b" } else { "a" });
+        assert_eq!(erases(&mut world, ProvisionVerb::Undeploy), changes_first);
+        lease(&mut world, "b");
+        assert_eq!(erases(&mut world, deploy()), !changes_first);
+    }
+}
+
+#[test]
+fn project_of_an_instance_is_a_tenant() {
+    let mut world = World::available();
+    let project = FieldChange::InstanceInfoKey("project_id".to_owned(), Some(json!("a")));
+    world.update(project).unwrap();
+    erases(&mut world, deploy());
+    assert!(!erases(&mut world, ProvisionVerb::Rebuild(None)));
+    assert!(erases(&mut world, ProvisionVerb::Undeploy));
+}
+
+#[test]
+fn rebuild_for_the_next_lessee_needs_a_hand_over() {
+    let mut world = World::available();
+    lease(&mut world, "a");
+    erases(&mut world, deploy());
+    let mut handed_over = world.clone();
+    lease(&mut world, "b");
+    let mut reset = Terms::default();
+    reset.reset.extend([Part::ConfigDrive, Part::DeploySteps, Part::Options]);
+    let verb = ProvisionVerb::Rebuild(Some(Box::new(deployment())));
+    let order = CommandBody::Provision { node: world.subject, expected_version: None, verb };
+    let refusal = world.send(order.with_terms(reset)).unwrap_err().to_string();
+    assert!(refusal.contains("--keep-system"), "{refusal}");
+    let (nodes, lessee) = (vec![world.subject], Some("b".to_owned()));
+    handed_over.expect(CommandBody::HandOverNodes { nodes, owner: None, lessee });
+    assert!(!erases(&mut handed_over, ProvisionVerb::Rebuild(None)));
+}
+
+#[test]
+fn node_without_automated_cleaning_is_never_erased() {
+    let mut world = World::available();
+    world.update(FieldChange::AutomatedClean(Some(false))).unwrap();
+    for lessee in ["a", "b"] {
+        lease(&mut world, lessee);
+        assert!(!erases(&mut world, deploy()) && !erases(&mut world, ProvisionVerb::Undeploy));
+    }
+}
