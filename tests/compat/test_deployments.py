@@ -59,7 +59,8 @@ class Deployments(ReleaseCase):
         metal3 = ("metal3.yaml", "minSizeGigabytes: 1", "minSizeGigabytes: 2")
         expected = corrected(self.frozen.name, CHANGED_HINTS, released(self.frozen.name)[CHANGED_HINTS])
         self.assertEqual(self.changes(*metal3), expected)
-        self.assertEqual(self.changes(*metal3, "--reinstall"), {"metal3-host": "rebuild"})
+        # The run would be refused: the sample's network data is for no card of this host.
+        self.assertEqual(self.changes(*metal3, "--reinstall", "--strict=false"), {"metal3-host": "rebuild"})
 
 
 class Coverage(ReleaseCase):

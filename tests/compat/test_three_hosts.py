@@ -6,8 +6,9 @@ import uuid
 from harness import clock, raft_log
 from harness.cluster import Cluster
 from harness.compare import regressions
+from harness.corrections import read_corrected
 from harness.namespace import run_isolated
-from harness.releases import ReleaseCase, read_json, since
+from harness.releases import ReleaseCase, since
 from harness.three_hosts import HOSTS, ROOT, ThreeHosts
 
 REFUSED = 2
@@ -33,7 +34,7 @@ class Site(ReleaseCase):
         self.cluster = self.enterContext(Cluster())
         self.cluster.unpack(self.frozen / "three-hosts/data.tar.zst")
         self.cluster.env |= clock.soon_after(self.cluster.dir / "unused.join")
-        self.expected = read_json(self.frozen / "three-hosts/expected.json")
+        self.expected = read_corrected(self.frozen / "three-hosts/expected.json")
         self.site = ThreeHosts(self.cluster)
 
     def keys(self, host):

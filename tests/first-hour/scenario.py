@@ -183,7 +183,6 @@ def main(work: Path, package: Path, image: Path, sushy: Path, processes: Process
     repeat_init(reader, init)
     processes.serve("serve", ["bessemer", "serve"], environment)
     processes.wait_until(lambda: "ready" in processes.log("serve").splitlines(), "serve to be ready")
-    reader.follow("seal_config_drives")
     check_isolated(["ip", "netns", "exec", "vs-bmc"], BMC_SIDE, MACHINE_SIDE)
 
     enroll(reader)

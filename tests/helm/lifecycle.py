@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from functools import partial
 
 from backups import await_backup, format_version
-from control_plane import Json
 from images import OTHER_TAG, program
 from machine import BMC_PASSWORD, NAME, NODE, SAMPLE_URL, Machine, sample_digest
 from network import SERVERS
@@ -18,14 +17,12 @@ from workstation import Workstation
 
 DATA = "/var/lib/bessemer"
 BOOT_URL = f"http://{BALANCER['conductors'][0]}:6387/v1/boot.ipxe"
-# The guide's site.yaml.
-EXAMPLE: Json = MINIMAL | {"conductor.storage.size": "1Gi", "admin.backup.compress": True}
 MEMBERS = "--selector=app.kubernetes.io/name=bessemer,app.kubernetes.io/component=api"
 
 
 def lifecycle(site: Release) -> Iterator[str]:
     site.kubectl("label", "namespace", site.namespace, "pod-security.kubernetes.io/enforce=restricted")
-    site.upgrade(EXAMPLE)
+    site.upgrade(MINIMAL)
     site.cli("doctor")
     yield "install"
     machine = Machine(site, BOOT_URL)

@@ -59,7 +59,27 @@ def corrected(release: str, case: str, frozen: Any) -> Any:
 def read_corrected(file: Path) -> Any:
     """Reads a frozen output, with its corrections."""
     release, _, case = str(file.relative_to(FROZEN)).partition("/")
-    return corrected(release, case, read_json(file))
+    return _with_changed_defaults(corrected(release, case, read_json(file)))
+
+
+# The site settings whose released default was not safe, with that default and the right one.
+CHANGED_DEFAULTS = {
+    "deploy.erase_devices_priority": ("0", ""),
+    "seal_config_drives": ("false", "true"),
+    "backup.compress": ("false", "true"),
+    "damp_flapping_bmcs": ("false", "true"),
+    "allocations.exclude_critical_health": ("false", "true"),
+}
+
+
+def _with_changed_defaults(frozen: Any) -> Any:
+    """Replaces each released default in a listing of the settings. A value that the site has set stays."""
+    if isinstance(frozen, dict):
+        for key, entry in frozen.items():
+            if key in CHANGED_DEFAULTS and entry == {"value": CHANGED_DEFAULTS[key][0], "source": "default"}:
+                entry["value"] = CHANGED_DEFAULTS[key][1]
+            _with_changed_defaults(entry)
+    return frozen
 
 
 def _named(*names: str | None) -> Step:
@@ -167,4 +187,20 @@ STORED_MANIFESTS = [
     ),
 ]
 
-CORRECTIONS = STORED_OUTPUTS + STORED_MANIFESTS
+COMPRESSED = "Backups are compressed by default, so the first event is no line of text. `--compress=false` writes one."
+READ_BACKUP = "manual: docs/guides/backup-and-restore.md:54"
+
+BEHAVIOUR = [
+    Correction(
+        ("2ab018ff",),
+        "checked_manifests: apply -f paused.yaml --dry-run (in maintenance)",
+        ("exit",),
+        frozen=0,
+        right=2,
+        reason="A dry run exited with 0 although the run would be refused.",
+    ),
+    Correction(("2ab018ff",), READ_BACKUP, ("exit",), frozen=0, right=4, reason=COMPRESSED),
+    Correction(("2ab018ff",), READ_BACKUP, ("failures",), frozen=[], right=["exit 4: jq ."], reason=COMPRESSED),
+]
+
+CORRECTIONS = STORED_OUTPUTS + STORED_MANIFESTS + BEHAVIOUR

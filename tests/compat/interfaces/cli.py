@@ -143,7 +143,8 @@ def _flag_changes(
             uses.append([f"{name}={old['sample']}" if takes_value else name] * (2 if old.get("repeatable") else 1))
         elif new is None:
             yield f"{name} is missing"
-        if new and new.takes_value and not takes_value:
+        # A value that needs `=` does not take the next word.
+        if new and new.takes_value and not takes_value and f"{new.name}[=" not in new.text:
             yield f"{name} now takes a value"
         if "env" in old and old["env"] != (new and new.env):
             yield f"{name} no longer reads {old['env']}"

@@ -77,12 +77,11 @@ class Response:
             return Surface.DIAGNOSTICS
         if endpoint.listener == DASHBOARD:
             return Surface.PAGE if endpoint.is_read else Surface.FORM
-        if (
-            self.role is Role.ADMIN
-            and endpoint.rpc
-            and any(it in endpoint.name for it in ("EventService/", "TemplateService/", "/Backup"))
-        ):
-            return Surface.RAW
+        if self.role is Role.ADMIN and endpoint.rpc:
+            if "TemplateService/" in endpoint.name:
+                return Surface.TEMPLATE
+            if any(it in endpoint.name for it in ("EventService/", "/Backup")):
+                return Surface.RAW
         return Surface.EVENTS if "EventService/" in endpoint.name or endpoint.name == "GET /v1/events" else Surface.API
 
     def parsed(self) -> list[Any]:

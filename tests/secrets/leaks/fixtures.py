@@ -191,7 +191,7 @@ class Fixtures:
         self.client.must(OWNER, "StageImage", node=node, image=image)
         check("staged_image" in self.wait(node, "available"), "no image was staged")
         self.lease(node)
-        reason = f"see {self.url(BY_LESSOR, 'maintenance reason')}, then call"
+        reason = f"see {self.link(BY_LESSOR, 'maintenance reason')}, then call"
         self.client.must(OWNER, "SetNodeMaintenance", node=node, maintenance=True, reason=reason)
 
     def rolled_out(self) -> None:
@@ -295,7 +295,7 @@ class Fixtures:
         self.client.must(ADMIN, "ManageNode", node=name)
         self.site.wait_for(name, "the error", lambda it: it.get("last_error"))
         spec = {
-            "description": f"see {self.url(BY_SITE, 'chassis description')}",
+            "description": f"see {self.link(BY_SITE, 'chassis description')}",
             "extra": self.extra(BY_SITE, "chassis"),
         }
         self.shared.append({"chassis": self.client.must(ADMIN, "CreateChassis", spec=spec)["metadata"]["id"]})
@@ -306,16 +306,20 @@ class Fixtures:
             template["steps"] = [{"interface": "deploy", "step": "record", "priority": 50, "args": args}]
             created = self.client.must(ADMIN, "CreateTemplate", spec=template)
             self.shared.append({"template": created["metadata"]["id"], "kind": kind})
-        parameters = f"source={self.site.url('kernel parameters', '/files/x', policy.SITE_REDACTED, ONLY_ADMIN)}"
+        self.site_settings()
+
+    def site_settings(self) -> None:
+        kind = policy.unsealed(policy.SITE_REDACTED)
+        parameters = f"source={self.site.url('kernel parameters', '/files/x', kind, ONLY_ADMIN)}"
         self.client.must(ADMIN, "UpdateSiteSettings", set={"agent.kernel_append_params": parameters})
 
     def inspection_rules(self) -> None:
         """No node meets the conditions of these rules."""
-        condition = {"field": "node.description", "op": "eq", "value": self.url(BY_SITE, "rule's condition")}
-        action = {"op": "set", "field": "extra.source", "value": self.url(BY_SITE, "rule's action")}
+        condition = {"field": "node.description", "op": "eq", "value": self.link(BY_SITE, "rule's condition")}
+        action = {"op": "set", "field": "extra.source", "value": self.link(BY_SITE, "rule's action")}
         spec = {"name": "planted", "conditions": [condition], "actions": [action]}
         self.shared.append({"rule": self.client.must(ADMIN, "CreateInspectionRule", spec=spec)["metadata"]["id"]})
-        ironic = {"op": "set-attribute", "args": ["/extra/source", self.url(BY_SITE, "rule in Ironic's syntax")]}
+        ironic = {"op": "set-attribute", "args": ["/extra/source", self.link(BY_SITE, "rule in Ironic's syntax")]}
         rule = {"conditions": [{"op": "eq", "args": ["{node.name}", "none"]}], "actions": [ironic]}
         response = self.client.rest(ADMIN, "POST", "/v1/inspection_rules", rule)
         check(response.is_ok, f"cannot create a rule: {response.content!r}")
@@ -336,8 +340,12 @@ class Fixtures:
     def url(self, by: Author, place: str, path: str = "/files/other") -> str:
         return self.site.url(f"{by.name} {place}", path, by.redacted, by.redacted_seen_by)
 
+    def link(self, by: Author, place: str) -> str:
+        """Returns a URL for free text, which is not sealed."""
+        return self.site.url(f"{by.name} {place}", "/files/other", policy.unsealed(by.redacted), by.redacted_seen_by)
+
     def extra(self, by: Author, place: str) -> Json:
-        return {"note": self.private(by, f"{place} extra"), "links": [{"to": self.url(by, f"{place} extra")}]}
+        return {"note": self.private(by, f"{place} extra"), "links": [{"to": self.link(by, f"{place} extra")}]}
 
     def config_drive(self, by: Author, place: str) -> Json:
         def marker(part: str) -> str:
@@ -389,9 +397,9 @@ class Fixtures:
             info["agent_mirror"] = self.url(by, "driver_info.agent_mirror")
             for key in "deploy_iso", "deploy_kernel", "deploy_ramdisk":
                 info[key] = self.signed(by, f"driver_info.{key}", f"/files/{key}")
-            spec["properties"] = {"manual": self.url(shown, "properties")}
+            spec["properties"] = {"manual": self.link(shown, "properties")}
             spec["extra"] = self.extra(shown, "node")
-            spec["description"] = f"see <{self.url(shown, 'description')}>."
+            spec["description"] = f"see <{self.link(shown, 'description')}>."
         spec = {"driver": "fake", "driver_info": info, "automated_clean": False, **spec}
         spec |= {key: self.site.projects[role] for key, role in (("owner", owner), ("lessee", lessee)) if role}
         created = self.client.must(ADMIN, "CreateNode", name=name, spec=spec, port_addresses=[self.mac_address()])
@@ -442,7 +450,7 @@ class Fixtures:
     def set_instance_info(self, node: str, by: Author, place: str) -> None:
         place += " instance_info"
         # A real volume is not needed, because no deployment reads this one.
-        volume = _base64(gzip.compress(self.redacted(by, f"{place}: config drive").encode()))
+        volume = _base64(gzip.compress(self.site.secret(f"{by.name} {place}: config drive").encode()))
         info = {
             "image_source": self.url(by, f"{place}.image_source"),
             "ks_template": self.url(by, f"{place}.ks_template"),
@@ -477,14 +485,14 @@ class Fixtures:
             self.resources.append(Resource(kind, [created["metadata"]["id"], *names], projects))
 
         name, address = self.private(by, "port name"), self.mac_address()
-        link = {"switch_id": address, "port_id": "1", "switch_info": self.url(by, "port's switch")}
+        link = {"switch_id": address, "port_id": "1", "switch_info": self.link(by, "port's switch")}
         create("port", "CreatePort", [name, address], name=name, address=address, local_link_connection=link)
-        name, properties = self.private(by, "port group name"), {"manual": self.url(by, "port group properties")}
+        name, properties = self.private(by, "port group name"), {"manual": self.link(by, "port group properties")}
         create("portgroup", "CreatePortgroup", [name], name=name, properties=properties)
         create("connector", "CreateVolumeConnector", [], type="iqn", connector_id=self.private(by, "connector id"))
         properties = {
             "auth_password": self.site.secret(f"{by.name} volume target's password"),
-            "portal": self.url(by, "volume target properties"),
+            "portal": self.link(by, "volume target properties"),
         }
         volume = self.private(by, "volume id")
         create("target", "CreateVolumeTarget", [], volume_type="iscsi", volume_id=volume, properties=properties)

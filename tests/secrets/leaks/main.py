@@ -40,7 +40,7 @@ def main() -> int:
             if options.keep:
                 write_calls(site, cluster.dir / "calls.txt")
     try:
-        stored.check_config_drives(report)
+        stored.check_private_values(report)
     finally:
         report.print(options.verbose)
     print(f"\nFAILED: {len(report)} problems" if report else "ok")

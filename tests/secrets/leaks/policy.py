@@ -25,6 +25,8 @@ class Surface(Enum):
     EVENTS = auto()
     #: An admin's unmasked event records and backups.
     RAW = auto()
+    #: A template as an admin reads it, with its secrets.
+    TEMPLATE = auto()
     #: A dashboard page that only displays.
     PAGE = auto()
     #: A dashboard form, whose values the browser sends back.
@@ -53,7 +55,12 @@ PROJECTS = OWNERS | LESSEES | {Role.EARLIER, Role.STRANGER}
 
 def redacted(*projects: Role) -> Kind:
     """A URL's login or query, or a config drive: for operators, admins and these projects' operators."""
-    return Kind(OPERATORS | set(projects), frozenset({Surface.API, Surface.RAW, Surface.FORM}))
+    return Kind(OPERATORS | set(projects), frozenset({Surface.API, Surface.TEMPLATE, Surface.FORM}))
+
+
+def unsealed(kind: Kind) -> Kind:
+    """The same in free text, such as a description or `extra`, which is stored as it is given."""
+    return Kind(kind.roles, kind.surfaces | {Surface.RAW})
 
 
 def private(*projects: Role) -> Kind:
@@ -63,8 +70,8 @@ def private(*projects: Role) -> Kind:
 
 #: The value of a secret key that is sealed before it is stored, or a token.
 SEALED = Kind(frozenset(), frozenset())
-#: The value of a secret key that is stored in the clear, as in a template.
-MASKED = Kind(frozenset({Role.ADMIN}), frozenset({Surface.RAW}))
+#: The value of a secret key in a template. It is sealed, and admins can read it back.
+MASKED = Kind(frozenset({Role.ADMIN}), frozenset({Surface.TEMPLATE}))
 
 SITE_REDACTED = redacted()
 OWNER_REDACTED = redacted(Role.OWNER)
@@ -74,7 +81,7 @@ STRANGER_REDACTED = redacted(Role.STRANGER)
 #: In the description of a machine, which each lessee sees during its lease.
 LEASED_REDACTED = redacted(Role.OWNER, Role.LESSEE, Role.EARLIER)
 #: What the sweep's own mutations send, which reaches the nodes of every project.
-PROBE_REDACTED = redacted(Role.OWNER, Role.LESSEE, Role.EARLIER, Role.STRANGER)
+PROBE_REDACTED = unsealed(redacted(Role.OWNER, Role.LESSEE, Role.EARLIER, Role.STRANGER))
 
 SITE_PRIVATE = private()
 OWNER_PRIVATE = private(*OWNERS)

@@ -96,7 +96,7 @@ def search_responses(site: Site, report: Report) -> None:
             is_echo = text in sent and marker.kind not in (SEALED, MASKED)
             if not is_echo and not marker.kind.allows(role, response.surface):
                 problems[marker.place] = excerpt
-        if response.surface is not Surface.RAW and PASSWORD_HASH.search(content):
+        if PASSWORD_HASH.search(content):
             problems["the rescue password's hash"] = ""
         if _has_token(site, content):
             problems["an access token"] = ""

@@ -1,9 +1,10 @@
-"""Searches a cluster's stored files for the content of config drives, before and after they are sealed."""
+"""Searches a cluster's stored files for private values, with default settings."""
 
 import base64
 import gzip
 import json
 import re
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,36 +13,40 @@ from testbed.checks import check
 from testbed.cluster import Cluster
 
 from . import markers
-from .origin import disk
+from .origin import Origin, disk
 from .policy import SEALED
 from .report import Report
+from .search import PASSWORD_HASH
 
 SECTION = "Stored files"
 ZSTD_FRAME = re.compile(re.escape(b"\x28\xb5\x2f\xfd"))
-#: The machines must have their drives, and the test's own input has them.
-NOT_STORES = {"machines", "input"}
+#: Machines and plug-ins must get their values, and a cache keeps each image's URL to fetch it again.
+NOT_STORES = {"machines", "input", "step-inputs", "image-cache"}
 #: These keep the history, so they must have the drive that was not sealed.
 CONTROLS = {"api", "stream", "export", "plain.backup", "compressed.backup"}
 
 
-def check_config_drives(report: Report) -> None:
+def check_private_values(report: Report) -> None:
     with Cluster() as cluster:
         _start(cluster)
         unsealed, sealed = markers.Markers(), markers.Markers()
-        _deploy(cluster, "node deploy control", unsealed)
-        cluster.cli("cluster", "settings", "seal_config_drives=true")
+        origin = Origin(cluster)
         commands = ["node deploy one", "node rebuild one", "rollout apply two", "rollout apply two --rebuild"]
         for command in commands:
-            _deploy(cluster, command, sealed)
+            _deploy(cluster, f"{command} {_request(cluster, origin, command, sealed)}", sealed)
+        _plant_others(cluster, origin, sealed)
         _deploy_by_rest(cluster, "three", sealed)
         cluster.cli("secrets", "rotate")
+        cluster.cli("cluster", "settings", "seal_config_drives=false")
+        _deploy(cluster, f"node deploy control --image=file://{cluster.dir}/input/disk.raw", unsealed)
         _write_copies(cluster)
         found: dict[str, set[str]] = {}
         for path, content in _stored(cluster.dir):
             for text, excerpt in markers.find(content).items():
                 found.setdefault(path.parts[0], set()).add(text)
                 if text in sealed:
-                    report.add(SECTION, f"{path.parts[0]} has a sealed config drive", sealed[text].place, excerpt)
+                    report.add(SECTION, f"{path.parts[0]} has a private value", sealed[text].place, excerpt)
+            report.expect(SECTION, not PASSWORD_HASH.search(content), f"{path.parts[0]} has a password's hash")
         for store in CONTROLS:
             missed = unsealed.keys() - found.get(store, set())
             report.expect("Controls", not missed, f"the search misses an unsealed config drive in {store}", missed)
@@ -53,6 +58,9 @@ def _start(cluster: Cluster) -> None:
     nats = ["--addr", cluster.host, "--port", str(cluster.port("nats")), "--jetstream"]
     cluster.serve("nats", ["nats-server", *nats, "--store_dir", cluster.dir / "stream"])
     fake = {"machines_dir": str(cluster.dir / "machines"), "agent_program": str(cluster.programs / "bessemer-agent")}
+    (cluster.dir / "steps").mkdir()
+    shutil.copy(Path(__file__).parents[1] / "step-plugin", cluster.dir / "steps")
+    fake["steps_dir"] = str(cluster.dir / "steps")
     cluster.start_all(
         cache={"file_roots": [str(cluster.dir / "input")]},
         conductor={"fake": fake, "nats": {"url": f"nats://{cluster.address('nats')}"}},
@@ -84,8 +92,36 @@ def _deploy(cluster: Cluster, command: str, planted: markers.Markers) -> None:
         path = drive / "openstack/latest" / (name if is_text else f"{name}.json")
         path.write_text(str(document) if is_text else json.dumps(document))
     (drive / "openstack/injected").write_text(planted.new(f"{command}: file", SEALED))
-    image = f"--image=file://{cluster.dir}/input/disk.raw"
-    cluster.cli(*command.split(), image, f"--config-drive={drive}", "--wait")
+    cluster.cli(*command.split(), f"--config-drive={drive}", "--wait")
+
+
+def _request(cluster: Cluster, origin: Origin, place: str, planted: markers.Markers) -> str:
+    """Returns the options for an image at a signed URL, and a step with a secret."""
+    image, sums = (origin.url(path, planted.new(f"{place}: {path}", SEALED)) for path in ("/files/a", "/sums/a"))
+    args = {"password": planted.new(f"{place}: step's password", SEALED)}
+    steps = [{"interface": "deploy", "step": "record", "priority": 65, "args": args}]
+    return f"--image={image} --checksum={sums} --deploy-steps={cluster.write('input/steps.json', json.dumps(steps))}"
+
+
+def _plant_others(cluster: Cluster, origin: Origin, planted: markers.Markers) -> None:
+    def marker(place: str) -> str:
+        return planted.new(place, SEALED)
+
+    files = [{"path": "/etc/key", "content": base64.b64encode(marker("injected file").encode()).decode()}]
+    steps = {
+        "inject_files": ("deploy", {"files": files}),
+        "apply_configuration": ("bios", {"settings": [{"name": "AdminPassword", "value": marker("BIOS password")}]}),
+    }
+    for number, (step, (interface, args)) in enumerate(steps.items()):
+        body = {"interface": interface, "step": step, "args": args}
+        name = f"CUSTOM_{number}"
+        cluster.rest("POST", "/v1/deploy_templates", {"name": name, "steps": [body | {"priority": 50}]})
+        if interface != "deploy":
+            cluster.rest("POST", "/v1/runbooks", {"name": name, "steps": [body | {"order": 1}]})
+    ramdisk = origin.url("/files/ramdisk", marker("query in driver_info"), marker("login in driver_info"))
+    cluster.cli("node", "create", "--name=spare", "--driver=fake", f"--driver-info=deploy_iso={ramdisk}")
+    cluster.rest("PUT", "/v1/nodes/one/states/provision", {"target": "rescue", "rescue_password": marker("rescue")})
+    cluster.wait_until(lambda: cluster.state("one") == "rescue", "the rescue")
 
 
 def _deploy_by_rest(cluster: Cluster, node: str, planted: markers.Markers) -> None:
@@ -121,8 +157,8 @@ def _write_copies(cluster: Cluster) -> None:
 
     cluster.wait_until(is_published, "the events in the stream")
     cluster.cli("event", "export", "export")
-    cluster.cli("cluster", "backup", "plain.backup")
-    cluster.cli("cluster", "backup", "--compress", "compressed.backup")
+    cluster.cli("cluster", "backup", "--compress=false", "plain.backup")
+    cluster.cli("cluster", "backup", "compressed.backup")
     cluster.cli("cluster", "snapshot")
 
 

@@ -168,7 +168,8 @@ def operator_reinstalls_for_next_lessee(s: Scene) -> None:
     node, zone = s.node(owner=s.lab, lessee=s.red), "--meta-data=availability_zone=east"
     s.staff.order("deploy", node, *s.red.system.options, zone)
     s.staff.lease(node, s.blue)
-    s.staff.order("rebuild", node, "--reset=config-drive", *s.blue.system.options, zone)
+    s.staff.order("undeploy", node)
+    s.staff.order("deploy", node, *s.blue.system.options, zone)
     s.blue.rescues(node)
     node.runs(s.blue.system)
     s.blue.reads_nothing_of(node, s.red)
