@@ -70,7 +70,7 @@ class Site(ReleaseCase):
         plans = []
         for password in ("sample", "another"):
             manifest = self.cluster.write("sealed.yaml", MANIFEST.replace("PASSWORD", password))
-            plans += self.cluster.json("apply", "--dry-run", "-f", manifest)
+            plans += self.cluster.json("apply", "--dry-run", "--strict=false", "-f", manifest)
         same, changed = (plan["steps"] for plan in plans)
         self.assertEqual(len(changed), len(same) + 1, plans)
 

@@ -86,8 +86,8 @@ pub struct Config {
     #[serde(default)]
     pub staleness_max_milliseconds: Option<u32>,
     /// File of keys from `bessemer secrets key`, newest first, that seal node secrets before they
-    /// enter the log. Use the same file for all API services and conductors. If unset, secrets are
-    /// stored unencrypted.
+    /// enter the log. Use the same file for all API services and conductors. It is required with
+    /// TLS. Without it, secrets are stored unencrypted.
     #[serde(default)]
     pub secret_keys_file: Option<PathBuf>,
     /// Hardware type of nodes created for unknown machines whose agent calls in; off if unset.

@@ -67,3 +67,13 @@ fn rollout_without_a_canary_does_not_wait() {
     let (world, nodes) = rebuilding(0);
     assert_eq!(wait_of(&world, nodes[0]), None);
 }
+
+#[test]
+fn abort_frees_a_canary_that_still_waits() {
+    let (mut world, nodes) = rebuilding(1);
+    world.begin(wait_of(&world, nodes[0]).unwrap());
+    steer(&mut world, RolloutVerb::Abort).unwrap();
+    for node in nodes {
+        assert_eq!(world.state.node(node).unwrap().provision.state, ProvisionState::Active);
+    }
+}

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::context::{Context, deploy_plan, node_of, try_bmc};
 use super::job::{Failure, Job};
-use super::{boot_check, boot_wait, checkpoint, config_drive, machine, read_back, survey};
+use super::{boot_check, boot_wait, checkpoint, config_drive, machine, survey};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -101,11 +101,6 @@ pub(super) async fn wait(
     let node = config_drive::opened(context, &*node_of(context, job)?)?;
     if node.is_canary() {
         if machine::is_simulated(&node) {
-            return Ok(StepResult::Done);
-        }
-        // `--wait-for-boot` would be refused for this request, so the canary has no wait.
-        if let Some(cause) = silence(context, job, &node, None).await? {
-            read_back::not_verified(context, job, &cause).await?;
             return Ok(StepResult::Done);
         }
         let image = boot_check::prepared_boot(context, job).await?;

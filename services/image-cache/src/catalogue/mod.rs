@@ -123,6 +123,11 @@ impl Catalogue {
     /// files that no entry needs. Entries of unknown versions are neither used nor touched.
     pub(crate) fn open(layout: Layout, retention: Retention) -> io::Result<Self> {
         let (mut kept, mut foreign) = (BTreeMap::new(), Foreign::default());
+        // An entry has its source's URL, which may be signed.
+        fs::set_permissions(
+            layout.catalogue_dir(),
+            std::os::unix::fs::PermissionsExt::from_mode(0o700),
+        )?;
         for file in fs::read_dir(layout.catalogue_dir())? {
             let path = file?.path();
             let key = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();

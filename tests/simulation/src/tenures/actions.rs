@@ -276,7 +276,7 @@ impl Situation {
             Kind::Medium => {
                 // The site's own media close the node to nobody.
                 self.oracle.disks.extend((self.oracle.tenant() != SITE).then_some(mark));
-                self.oracle.is_erased = false;
+                self.oracle.written.extend((self.oracle.tenant() != SITE).then_some(mark));
                 medium(Some(format!("http://media/{value}")))
             }
             Kind::Allocation if self.cluster.node().deployment.is_none() => {
@@ -302,6 +302,7 @@ impl Situation {
             let node = self.cluster.node();
             if node.power.state != Some(PowerState::On) && node.management.virtual_media.is_none() {
                 self.oracle.disks.clear();
+                self.oracle.written.clear();
                 self.oracle.remains.clear();
             }
             return Some(());
@@ -338,7 +339,7 @@ impl Situation {
                 self.oracle.disks.extend(self.requested());
                 // From now on, the bytes go wherever the system goes.
                 self.oracle.remains.clear();
-                self.oracle.is_erased = false;
+                self.oracle.written.extend(self.requested());
             }
             let writes =
                 [Step::WriteImage, Step::EraseDevicesMetadata, Step::EraseDevices].contains(&step);
@@ -352,7 +353,7 @@ impl Situation {
             self.cluster.complete(&step);
             if step == Step::EraseDevices {
                 self.oracle.remains.clear();
-                self.oracle.is_erased = true;
+                self.oracle.written.clear();
             }
             // The caller of a finished deployment or adoption answers for all disks.
             let ends = [ProvisionState::Active, ProvisionState::Available];
@@ -364,7 +365,7 @@ impl Situation {
                 } else {
                     self.oracle.remains.clear();
                 }
-                self.oracle.is_erased = false;
+                self.oracle.written = self.requested();
                 self.oracle.disks = self.requested();
             }
         }

@@ -58,7 +58,7 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
     let remains = roles(oracle.remains.iter().map(|it| (*it).to_owned()), oracle.projects);
     let mut text = format!(
         "{:?} {} {step:?} {power:?} {} {:?}",
-        (oracle.projects, remains, oracle.is_erased && !oracle.disks.is_empty()),
+        (oracle.projects, remains),
         node.provision.state,
         is_restored.is_some(),
         ids.map(|it| it.map(|it| it.id)),
@@ -69,7 +69,7 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
         (
             value.kind,
             places.each_ref().map(|it| it.contains(mark)),
-            oracle.disks.contains(mark),
+            (oracle.disks.contains(mark), oracle.written.contains(mark)),
             mark,
         )
     });

@@ -67,8 +67,8 @@ pub(super) struct Oracle {
     pub(super) disks: Marks,
     /// The tenants whose bytes are still on the disks after an erasure of metadata.
     pub(super) remains: BTreeSet<Party>,
-    /// Whether all bytes were erased since a value was last written to the disks.
-    pub(super) is_erased: bool,
+    /// Those of `disks` that were really written, since the last full erasure.
+    pub(super) written: Marks,
 }
 
 pub(super) fn text(mark: Mark) -> String {
@@ -128,7 +128,7 @@ impl Oracle {
 
     /// Whether a system with these marks can be written. An owner may find the site's bytes.
     pub(super) fn may_serve(&self, system: &Marks) -> bool {
-        let old = self.disks.difference(system).filter(|_| !self.is_erased);
+        let old = self.written.difference(system);
         let old: Vec<_> =
             old.map(|it| self.values[it]).filter(|it| it.kind == Kind::System).collect();
         system.iter().map(|it| self.values[it].users).all(|users| {
@@ -141,8 +141,7 @@ impl Oracle {
 
     /// Follows the end of a cleaning.
     pub(super) fn cleaned(&mut self) {
-        let left = self.disks.iter().filter(|_| !self.is_erased);
-        self.remains.extend(left.map(|it| self.values[it].users.tenant));
+        self.remains.extend(self.written.iter().map(|it| self.values[it].users.tenant));
     }
 
     /// Gives the tenant what an operator has prepared.
@@ -217,6 +216,10 @@ impl Oracle {
         let gives_system = is_leased_out
             && !(is_for_third && to.lessee != to.owner)
             && running.iter().any(|it| self.values[it].users.have_tenant_of(old));
+        // A deployment that is leased out ends as if it had finished a moment earlier.
+        if gives_system && (self.remains.remove(SITE) | self.remains.remove(old.tenant)) {
+            self.remains.insert(new.tenant);
+        }
         for value in self.values.values_mut() {
             let is_attached = [Kind::Vlan, Kind::Vif, Kind::Volume].contains(&value.kind);
             let is_left =

@@ -130,7 +130,7 @@ pub(super) fn accept_canary(state: &State, command: &Command, node: &Node) -> Ve
     if !current.is_wait_of_canary() || step.status == StepStatus::Pending {
         return Vec::new();
     }
-    let note = format!("{NOT_VERIFIED}`rollout resume` has ended the wait");
+    let note = format!("{NOT_VERIFIED}the rollout was resumed or aborted during the wait");
     [vec![Event::StepNoted { index, note }], current.completed(command, &StepResult::Done)].concat()
 }
 

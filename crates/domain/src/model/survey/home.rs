@@ -103,14 +103,21 @@ impl Home {
             return None;
         }
         let found = &survey.disks[self.find(survey, missing, &shortfall)?];
-        (found.is_bootable() && !survey.is_member(&found.disk)).then_some(&found.disk)
+        // The system may have lost its boot code, while a data disk has an old one.
+        let is_used = |it: &&SurveyedDisk| it.location == Location::Local && !it.is_blank();
+        let used: Vec<_> = survey.disks.iter().filter(is_used).map(|it| it.disk.clone()).collect();
+        let likely = match self.hints.is_empty() {
+            true => root_candidates(&used, false),
+            false => selected(&self.hints, &used),
+        };
+        (likely == [&found.disk] && found.is_bootable() && !survey.is_member(&found.disk))
+            .then_some(&found.disk)
     }
 
-    /// The disk on which this system was left behind, if that still has a system.
+    /// The disk on which a system was left behind. The survey may be from before it was written.
     #[must_use]
     pub fn find_left(disk: &Disk, survey: &Survey, missing: &[Disk]) -> Option<usize> {
-        let has_system = |it: &SurveyedDisk| it.contents.is_none() || it.has_structure();
-        find_recorded(disk, survey, missing).filter(|it| has_system(&survey.disks[*it]))
+        find_recorded(disk, survey, missing)
     }
 
     /// The blank disk that Ironic's rule would choose in place of the `found` one, if it may have

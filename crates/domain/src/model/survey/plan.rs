@@ -7,7 +7,7 @@ use super::protection::{DeviceRules, for_devices};
 use super::root::{self, RootRequest};
 use super::{Home, Location, Selector, Survey, SurveyedDisk, list};
 use crate::model::disks::Hints;
-use crate::model::erasure::Medium;
+use crate::model::erasure::{Medium, Outcome};
 use crate::model::node::{Disk, DiskPolicy};
 use crate::model::{Problem, Reason};
 
@@ -76,7 +76,7 @@ pub struct Work {
     /// The fate of the other disks that may be changed.
     pub others: Fate,
     /// For the erasure with which a deployment starts: the media of the last cleaning. Another disk
-    /// is kept if it has contents, which somebody has protected or added on purpose.
+    /// is kept if it has contents, which somebody has added on purpose.
     pub cleaned: Option<Vec<Medium>>,
     /// The disk of the system before. If another is written, it loses its partition table.
     pub left: Option<Disk>,
@@ -93,7 +93,11 @@ impl Work {
     #[must_use]
     pub fn spared<'a>(&self, survey: &'a Survey) -> Vec<&'a SurveyedDisk> {
         let Some(media) = &self.cleaned else { return Vec::new() };
-        let mut disks = super::account::not_erased(survey, survey.disks.iter().collect(), media);
+        // A disk that was protected then has been in the earlier tenant's hands too.
+        let seen = Vec::from_iter(
+            media.iter().map(|it| Medium { outcome: Outcome::Erased, ..it.clone() }),
+        );
+        let mut disks = super::account::not_erased(survey, survey.disks.iter().collect(), &seen);
         disks.retain(|it| it.has_structure());
         disks
     }
@@ -131,7 +135,7 @@ pub struct DiskPlan {
 
 const PROTECTED: &str = "properties.skip_block_devices protects it";
 const LEFT: &str = "it has the old system, whose partition table and config drive are erased";
-const NOT_CLEANED: &str = "it has contents, and the last cleaning did not erase it";
+const NOT_CLEANED: &str = "it has contents, and was added after the last cleaning";
 const NOT_LOCAL: &str =
     "it is a remote volume, or a virtual disk of the BMC (see properties.erase_block_devices)";
 

@@ -128,3 +128,43 @@ fn without_a_list_a_smaller_blank_disk_needs_a_hint() {
     let mut world = rebuilding(&[], image("new"));
     assert_eq!(survey(&mut world, [&disk("SYSTEM", 8), &disk("SPARE", 16)], false).root, Some(0));
 }
+
+/// Records an agent's survey of disks with these contents, and returns it.
+fn examine(world: &mut World, disks: [(&Disk, Contents); 2]) -> Survey {
+    let examined = |(disk, contents): (&Disk, _)| SurveyedDisk {
+        contents: Some(contents),
+        ..SurveyedDisk::unexamined(disk.clone())
+    };
+    let survey =
+        Survey { source: Source::Agent, disks: disks.map(examined).into(), ..Survey::default() };
+    observe(
+        world,
+        Observation::Surveyed { survey: survey.clone(), missing: Vec::new(), fates: Vec::new() },
+    );
+    survey
+}
+
+#[test]
+fn left_disk_is_at_risk_although_it_was_blank_in_the_last_survey() {
+    let [old, new] = [disk("OLD", 8), disk("NEW", 8)];
+    let mut world = World::deploying(image("old"));
+    world.begin(Step::Deploy);
+    let blank = Contents { is_blank: true, ..Contents::default() };
+    let survey = examine(&mut world, [(&old, blank.clone()), (&new, blank)]);
+    observe(&mut world, Observation::RootDisk(old));
+    world.settle();
+    rebuild(&mut world, hinted("NEW", image("new")));
+    let fates = plan(&survey, &DiskRules::default(), &work(&world.state, world.node())).fates;
+    assert_eq!([fates[0].fate, fates[1].fate], [Fate::AtRisk, Fate::Written]);
+}
+
+#[test]
+fn data_disk_with_boot_code_keeps_its_table_if_the_system_has_lost_its_own() {
+    let [system, data] = [disk("SYSTEM", 8), disk("DATA", 16)];
+    let mut world = rebuilding(&[&system, &data], hinted("SYSTEM", image("new")));
+    let table = Contents { partition_table: "gpt".to_owned(), ..Contents::default() };
+    let bootable = Contents { boots_by_bios: true, ..table.clone() };
+    let survey = examine(&mut world, [(&system, table), (&data, bootable)]);
+    let fates = plan(&survey, &DiskRules::default(), &work(&world.state, world.node())).fates;
+    assert_eq!([fates[0].fate, fates[1].fate], [Fate::Written, Fate::Kept]);
+}

@@ -8,7 +8,7 @@ use crate::machine::{Command, Event, State, Subject};
 use crate::model::ids::NodeId;
 use crate::model::node::Node;
 use crate::model::observation::NO_BOOT_REPORT;
-use crate::model::rollout::{Rollout, RolloutSpec, Standing};
+use crate::model::rollout::{Rollout, RolloutSpec, RolloutVerb, Standing};
 
 /// Whether the node, as a canary, waits for its boot. The report needs plain HTTP.
 pub(super) fn awaits_boot(state: &State, spec: &RolloutSpec, node: &Node) -> bool {
@@ -35,10 +35,13 @@ pub(super) fn accept<'a>(
     state: &'a State,
     command: &'a Command,
     rollout: &'a Rollout,
+    verb: RolloutVerb,
 ) -> impl Iterator<Item = (Subject, Event)> + 'a {
     let nodes = rollout.in_flight.iter().filter_map(|id| state.node(*id));
-    // A resume after a pause says nothing about the canary.
-    let nodes = nodes.filter(|it| rollout.standing != Standing::Paused && has_turn(rollout, it));
+    // A resume after a pause says nothing about the canary. An abort frees it for its repair.
+    let ends = verb == RolloutVerb::Abort
+        || (verb == RolloutVerb::Resume && rollout.standing != Standing::Paused);
+    let nodes = nodes.filter(move |it| ends && has_turn(rollout, it));
     nodes.flat_map(|node| {
         accept_canary(state, command, node).into_iter().map(|it| (Subject::Node(node.id), it))
     })

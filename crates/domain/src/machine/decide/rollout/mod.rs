@@ -179,7 +179,7 @@ pub(super) fn steer(
         RolloutVerb::Resume => Standing::Running,
         RolloutVerb::Abort => Standing::Aborted,
     };
-    let accepted = canary::accept(state, command, rollout).filter(|_| verb == RolloutVerb::Resume);
+    let accepted = canary::accept(state, command, rollout, verb);
     if rollout.standing == standing {
         return Ok(accepted.collect());
     }

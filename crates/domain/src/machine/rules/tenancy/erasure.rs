@@ -142,7 +142,7 @@ impl State {
             return Ok(());
         }
         let reason = "holds an earlier tenant's data, and a rebuild erases no other disk. Undeploy \
-                      it first, or hand it over with its data by `node set --keep-system`";
+                      it first, or hand it over with its data by `node set --lessee NAME --keep-system`";
         Err(Refused::of_node(&node.label(), Cause::NodeNotCleaned, reason))
     }
 }
