@@ -57,6 +57,9 @@ def check_values() -> None:
     bare = output(helm("template", MINIMAL | {"credentials.generate": False, "admin.enabled": False}))
     check("-credentials" not in bare and "-admin" not in bare, "a disabled part was rendered")
 
+    without = output(helm("template", MINIMAL | {"conductor.storage": False}))
+    check("operation-logs" in first and "operation-logs" not in without, "a new release has no volume for its logs")
+    check(first.count("volumeClaimTemplates") == without.count("volumeClaimTemplates") + 1, "the volume has no claim")
     own_logs = {"conductor.storage.size": "1Gi", "conductor.config.logs.dir": "/srv/logs"}
     check('"dir" = "/srv/logs"' in output(helm("template", MINIMAL | own_logs)), "the user's logs.dir is not used")
 

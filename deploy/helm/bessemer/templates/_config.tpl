@@ -18,7 +18,7 @@ scheduled, so there is one for each pod and node.
     {{- $_ := set $places (toString $number) (index $own.addresses (mod $index (len $own.addresses))) }}
   {{- end }}
   {{- range $file, $address := $places }}
-    {{- $pod := dict "Values" $root.Values "all" $all "own" $own "number" $number "address" $address }}
+    {{- $pod := dict "Values" $root.Values "root" $root "all" $all "own" $own "number" $number "address" $address }}
     {{- $managed := include (print "bessemer.config." $component) $pod | fromYaml }}
     {{- $extra := $values.config | default dict | deepCopy }}
     {{- include "bessemer.refuseOverrides" (list $managed $extra (print $own.valuesKey ".config")) }}
@@ -117,7 +117,7 @@ http:
   https:
     listen: 0.0.0.0:6388
     advertised_url: https://{{ .address }}:6388
-{{- if and (include "bessemer.conductorStorage" . | fromYaml) (not ((.Values.conductor.config).logs).dir) }}
+{{- if and (include "bessemer.conductorStorage" .root | fromYaml) (not ((.Values.conductor.config).logs).dir) }}
 logs:
   dir: /var/lib/bessemer/operation-logs
 {{- end }}

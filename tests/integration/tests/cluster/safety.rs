@@ -39,7 +39,7 @@ async fn machine_with_the_address_of_a_node_and_another_uuid_is_not_erased() {
         [UUID, OTHER_UUID].iter().all(|uuid| status.lookup_conflict.contains(uuid)),
         "{status:?}"
     );
-    site.fails("doctor", &["an agent was refused for n", "leaves the data on the disks"]).await;
+    site.fails("doctor", &["an agent was refused for n", "only metadata on the disks"]).await;
     assert!(has_data(&disk));
 
     site.succeeds(&format!("node set n --property system_uuid={OTHER_UUID}")).await;

@@ -334,7 +334,10 @@ impl Situation {
             && let Some(step) = self.cluster.start_step()
         {
             if step == Step::WriteImage {
-                let is_allowed = self.oracle.may_serve(&self.requested());
+                let job =
+                    self.cluster.node().allocation.and_then(|it| self.cluster.state.allocation(it));
+                let is_allowed =
+                    self.oracle.may_serve(&self.requested(), job.map_or(SITE, |it| &it.spec.owner));
                 self.broken.extend((!is_allowed).then_some(Law::ErasesBetweenTenants));
                 self.oracle.disks.extend(self.requested());
                 // From now on, the bytes go wherever the system goes.

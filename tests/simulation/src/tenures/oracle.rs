@@ -126,14 +126,18 @@ impl Oracle {
         })
     }
 
-    /// Whether a system with these marks can be written. An owner may find the site's bytes.
-    pub(super) fn may_serve(&self, system: &Marks) -> bool {
+    /// Whether a system with these marks can be written. An owner may find the site's bytes. A system
+    /// of the site serves the project of the node's allocation, which is `job`.
+    pub(super) fn may_serve(&self, system: &Marks, job: &str) -> bool {
         let old = self.written.difference(system);
         let old: Vec<_> =
             old.map(|it| self.values[it]).filter(|it| it.kind == Kind::System).collect();
         system.iter().map(|it| self.values[it].users).all(|users| {
-            let is_own =
-                |it: Party| it == users.tenant || (it == SITE && users.tenant == users.owner);
+            let is_own = |it: Party| {
+                it == users.tenant
+                    || (it == job && users.tenant == SITE)
+                    || (it == SITE && users.tenant == users.owner)
+            };
             self.remains.iter().all(|it| is_own(it))
                 && (old.is_empty() || old.iter().any(|it| is_own(it.users.tenant)))
         })

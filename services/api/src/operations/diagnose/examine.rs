@@ -156,7 +156,7 @@ mod tests {
                 "2 online",
                 "4 prepared",
                 "1, none of them failed or late",
-                "default cleaning erases only metadata, and leaves the data on the disks of 1 node"
+                "unless their tenant changes, cleaning erases only metadata on the disks of 1 node"
             ]
         );
         assert!(findings.iter().all(|finding| finding.severity == Severity::Ok));

@@ -77,7 +77,7 @@ pub(super) fn findings(nodes: &[Node], erases_all: bool) -> Vec<Finding> {
         findings.push(finding(Severity::Ok, "cleaning", "cleaning erases all data".to_owned(), ""));
     } else if !kept.is_empty() {
         let message = format!(
-            "default cleaning erases only metadata, and leaves the data on the disks of {}",
+            "unless their tenant changes, cleaning erases only metadata on the disks of {}",
             count(&kept)
         );
         findings.push(finding(

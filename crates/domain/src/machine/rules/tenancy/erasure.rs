@@ -116,7 +116,7 @@ impl State {
         };
         let is_cleaning = node.current_step().is_some_and(|it| it.0.awaits_erasure());
         if spec.installs_system()
-            && is_free(node)
+            && is_free(self, node)
             && !is_cleaning
             && users.iter().any(|it| self.has_foreign_data(node, it, Some(spec)))
             && self.erases_between_tenants(node)
@@ -129,7 +129,7 @@ impl State {
     /// Refuses a deployment in the place of another if it gives the disks to a new tenant. A rebuild
     /// erases no other disk, and only the caller knows whether their data should go with it.
     pub(crate) fn check_same_tenant(&self, node: &Node, terms: &Terms) -> Result<(), Refused> {
-        if is_free(node) || !self.cleans_automatically(node) {
+        if is_free(self, node) || !self.cleans_automatically(node) {
             return Ok(());
         }
         let present = Label::from(Tenure::of(&node.spec));
@@ -153,8 +153,9 @@ pub(crate) fn awaits_erasure(node: &Node) -> bool {
 }
 
 /// Whether no system has had the disks since their cleaning.
-fn is_free(node: &Node) -> bool {
+fn is_free(state: &State, node: &Node) -> bool {
     node.deployment.is_none()
         || node.pending_deployment().is_some()
         || (node.provision.state == ProvisionState::DeployFailed && awaits_erasure(node))
+        || (node.provision.state == ProvisionState::Error && !state.occupies_disks(node))
 }
