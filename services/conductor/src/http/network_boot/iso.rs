@@ -155,9 +155,14 @@ impl Isos {
         let site = self.ramdisk.site_settings(prefix);
         let mut text = network.as_ref().map(ToString::to_string).unwrap_or_default();
         let time = ("time", super::unix_minute().to_string());
-        for (key, value) in own.into_iter().chain(site).chain([time]) {
+        // A lookup needs the token, so the site's settings leave room for it.
+        let reserved_bytes = own.as_ref().map_or(0, |(key, value)| key.len() + value.len() + 2);
+        let site = site.into_iter().map(|it| (it, reserved_bytes));
+        for ((key, value), reserved_bytes) in
+            site.chain(own.into_iter().chain([time]).map(|it| (it, 0)))
+        {
             let line = format!("{key} {value}\n");
-            if text.len() + line.len() <= StaticNetwork::BYTES_MAX {
+            if text.len() + line.len() + reserved_bytes <= StaticNetwork::BYTES_MAX {
                 text.push_str(&line);
             } else {
                 tracing::warn!(key, "network_data leaves no room for a setting in the deploy ISO");
