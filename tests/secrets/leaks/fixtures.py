@@ -288,7 +288,8 @@ class Fixtures:
         }
         self.client.must(ADMIN, "PrepareImage", image=image, name="prepared")
         for name, path in ("signed-bmc", SYSTEMS), ("signed-bmc-without-scheme", "/other"):
-            address = self.signed(BY_SITE, f"address of {name}", path)
+            # The core compares the addresses of BMCs, so they are not sealed.
+            address = self.site.signed(f"address of {name}", path, policy.unsealed(BY_SITE.redacted), OPERATORS)
             info = {"redfish_address": address if path == SYSTEMS else address.partition("://")[2]}
             self.client.must(ADMIN, "CreateNode", name=name, spec={"driver": "redfish", "driver_info": info})
         # The address is not valid, so the node's error quotes it.

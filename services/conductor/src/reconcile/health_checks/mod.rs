@@ -75,6 +75,7 @@ async fn run_check(
     }
     let failure = found
         .err()
+        .map(|last_error| bessemer_wire::redact::text(&last_error.to_string()))
         .map(|last_error| format!("is `active` and did not become healthy in time: {last_error}"));
     let Identity { id, incarnation } = &*cluster.own;
     let (conductor, incarnation) = (id.clone(), *incarnation);
