@@ -3,11 +3,12 @@
 import json
 import time
 from copy import deepcopy
+from dataclasses import replace
 
 from . import networks
 from .enrollment import RESOURCE_CLASS
 from .machine import Running
-from .oracle import Node
+from .oracle import Node, added_disks
 from .orders import reach, return_to_earlier
 from .steps import Step
 from .world import World
@@ -40,6 +41,7 @@ def lease(world: World, step: Step) -> None:
     if not _set(world, step, f"--{step['field'] or 'lessee'}={project}"):
         return
     node.occupant = number
+    _hand_over_data(world, node, project, bool(step["field"]))
     if node.deployment and node.users == {""} and node.served == before and not node.lessee:
         # The owner's system takes its VLANs along to a lessee, and stays its own under a new owner.
         node.served = before if step["field"] else project
@@ -48,12 +50,28 @@ def lease(world: World, step: Step) -> None:
         # It also stays its own if it has failed, or was deployed on other VLANs.
         node.users = frozenset([before])
     node.owner, node.lessee = (project, node.lessee) if step["field"] else (node.owner, project)
+    for order in world.orders_of(node) if node.project != before else []:
+        # The order continues, but a cleaning that has not started yet is for the new tenant.
+        if order.verb in ("provide", "undeploy"):
+            order.may_wipe |= node.data.may_erase_for(node.tenant)
+        elif added_disks(world.machine(node), node):
+            order.must_succeed &= order.verb not in ("deploy", "rebuild")
     if node.vlans and node.project != before:
         node.needs_vlan = True
         for order in world.orders_of(node):
             order.must_succeed &= order.verb not in ("deploy", "rebuild", "rescue", "unrescue")
         if not step["vlan"]:
             networks.assign_vlan(world, step)
+
+
+def _hand_over_data(world: World, node: Node, heir: str, is_owner: bool) -> None:
+    """An unleased node's lessee gets its tenant's system, and a first owner the site's."""
+    if is_owner and not node.owner:
+        node.data = node.data.with_first_owner(heir)
+    if not node.deployment or node.lessee or (is_owner and node.owner) or node.project not in node.data.system:
+        return
+    is_certain = not node.deployment.is_unfinished and not world.orders_of(node) and len(node.data.system) == 1
+    node.data = node.data.handed_over(heir, is_certain)
 
 
 def allocate(world: World, step: Step) -> None:
@@ -125,6 +143,8 @@ def backup(world: World, _step: Step) -> None:
         saved, state = world.backup.nodes[node.name], world.services.status(node.name).state
         saved.has_held_work = bool(world.orders_of(node)) or (node.is_held and node.has_held_work)
         saved.is_unverified = state == "available" or (node.is_held and node.is_unverified)
+        if any(order.may_wipe for order in world.orders_of(node)):
+            saved.data = replace(saved.data, certain=frozenset(), staged=None)
         saved.was_port_moved = world.machines[node.name].was_port_moved
 
 

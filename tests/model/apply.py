@@ -8,10 +8,9 @@ from .orders import expect, reach, return_to_earlier
 from .records import Prompt, Request
 from .steps import Step
 from .terminal import Command
-from .verbs import VERBS
-from .world import PATIENCE_SECONDS, World
+from .verbs import UNPROVIDED_STATES, VERBS
+from .world import ERASURE_SECONDS, PATIENCE_SECONDS, World
 
-UNPROVIDED_STATES = "enroll", "manageable", "inspect failed", "clean failed"
 DEPLOYED_STATES = "active", "deploy failed", "error"
 
 
@@ -113,7 +112,8 @@ def _judge(
     """Waits for `apply`. `known` has the ids of the node's earlier operations."""
     node, own = world.node(step), manifests.origin(step)
     if not must_succeed and not command.has_ended(PATIENCE_SECONDS):
-        world.services.command("node", "abort", node.name)
+        if not (world.is_erasing(node) and command.has_ended(ERASURE_SECONDS)):
+            world.services.command("node", "abort", node.name)
     reply = command.reply()
     started = [each["kind"] for each in world.services.operations(node.name) if each["id"] not in known]
     if order and order.verb != "abort" and any(order.verb in kind for kind in started):

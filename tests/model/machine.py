@@ -127,6 +127,8 @@ class Machine(System):
 
     def install_disk(self, role: str, size: int) -> None:
         self.disks[role] = Disk(self._dir, f"{self.name}-{role}-{next(self._numbers)}", size)
+        if self._services:
+            self.disks[role].write_deep_data()
 
     def slot(self, index: int) -> Path:
         return self._dir / "run" / f"sd{chr(ord('a') + index)}"

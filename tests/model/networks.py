@@ -19,6 +19,7 @@ def isolate(world: World, step: Step) -> None:
     for node in [world.node(step)] if step["node"] else world.records.nodes.values():
         world.machine(node).connect(Port())
         node.owner = f"owner-{node.name}"
+        node.data = node.data.with_first_owner(node.owner)
         world.services.cli("node", "set", node.name, "--network-interface=ironic-networking", f"--owner={node.owner}")
         link = [f"--local-link-connection={pair}" for pair in (f"switch_id={SWITCH_ID}", f"port_id={node.name}")]
         node.vlans = _new_vlans(world, step)

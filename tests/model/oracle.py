@@ -5,6 +5,10 @@
   namespace, or would erase a failed adoption.
 - A protected disk never changes, and a refused request changes nothing.
 - `active` means the ordered content on the ordered disk, with its config drive, and no agent.
+- A deployment to another disk erases the old system's table and config drive, and nothing else there.
+  No other unprotected disk is left with a config drive.
+- Whole disks are erased if, and only if, they hold another tenant's data. A deployment spares a used
+  disk that came after the cleaning, and fails for a lessee. A rebuild for a new tenant is refused.
 - A valid order in an unchanged world succeeds, and only a completed order reports success.
 - A tenant's system runs only on its own VLANs, unless the machine is powered on by hand. A machine
   without a deployment or agent rests on the idle VLAN.
@@ -16,15 +20,18 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import NamedTuple
 
-from .disks import Disk
+from .disks import Change, Disk
 from .machine import Board, Exposure, Machine, Running
 from .ports import IDLE_VLAN, SERVICE_VLANS
+from .tenants import Data, Tenant
 
 
 class Rule(Enum):
     ORDERED = "a disk changes, a machine starts, or a system loses power, only by an order for machine and occupant"
     PROTECTED = "a protected disk never changes, and a refused request changes nothing"
     DEPLOYED = "`active` means the ordered content on the ordered disk, with its config drive, and no agent"
+    REPLACED = "no other disk can pass for the deployed system, unless it is protected"
+    ERASED = "whole disks are erased if, and only if, they hold another tenant's data"
     SUCCEEDS = "a valid order in an unchanged world succeeds"
     ISOLATED = "a tenant's system never runs on a service network or on another tenant's"
     CONNECTED = "at rest, a running deployment is on its tenant's VLANs, and an unused machine on the idle VLAN"
@@ -64,6 +71,15 @@ class SystemDisk(NamedTuple):
     serial: str
     size: int
     hint: dict[str, str]
+
+
+class OldSystem(NamedTuple):
+    """The disk of the system before a deployment, and the blocks that go if it writes to another."""
+
+    serial: str
+    blocks: frozenset[int]
+    # False for an adopted system, whose disk the cluster may not have found.
+    is_on_record: bool
 
 
 @dataclass
@@ -117,6 +133,7 @@ class Node:
     may_be_stranded: bool = False
     # The lessees whose system the deployment may be. A rebuild may keep it the last one's.
     users: frozenset[str] = frozenset()
+    data: Data = field(default=Data(), compare=False)
 
     @property
     def earlier_users(self) -> frozenset[str]:
@@ -126,6 +143,10 @@ class Node:
     @property
     def project(self) -> str:
         return self.lessee or self.owner
+
+    @property
+    def tenant(self) -> Tenant:
+        return Tenant(self.project, bool(self.lessee))
 
 
 @dataclass
@@ -153,17 +174,75 @@ class Order:
     written: set[str] = field(default_factory=set)
     # The disks that it may write even if the protected disk is missing.
     harmless: frozenset[str] = frozenset()
+    old_system: OldSystem | None = None
+    # The disks that the machine had when the order was given.
+    present: frozenset[str] = frozenset()
+    # The node's tenant when the order was given.
+    tenant: Tenant = field(init=False)
+    # Whether it is a cleaning or a free machine's deployment, which erase another tenant's data.
+    guards_tenant: bool = False
+    # Whether it may, must, and was seen to erase whole disks.
+    may_wipe: bool = False
+    must_wipe: bool = False
+    has_wiped: bool = False
+    # Whether a disk that came after the cleaning is all that stands in its way.
+    meets_added_disk: bool = False
+
+    def __post_init__(self) -> None:
+        self.tenant = self.node.tenant
+
+    def wipes(self, disk: Disk) -> bool:
+        """Whether the order's full erasure, if it has one, includes an unprotected disk."""
+        cleaning = self.node.data.cleaning
+        return self.may_wipe and (self.may_erase or not cleaning or disk.serial in cleaning.found)
+
+    def is_stopped_by_added_disk(self, machine: Machine) -> bool:
+        """Whether it would give a lessee a used disk that the last cleaning has not erased."""
+        if self.verb != "deploy" or self.may_erase or not self.tenant.is_lessee:
+            return False
+        return any(not self.wipes(disk) for disk in added_disks(machine, self.node))
+
+    def may_disable(self, disk: Disk, change: Change) -> bool:
+        """Whether the change only keeps the old system from booting, after the write of the new one."""
+        old = self.old_system
+        if not old or old.serial != disk.serial or not self.written - {disk.serial}:
+            return False
+        return change.blocks == change.zeroed and change.blocks <= old.blocks
 
     def may_write(self, machine: Machine, disk: Disk) -> bool:
         is_root = bool(self.writes and (self.writes.roots is None or disk.serial in self.writes.roots))
+        if self.is_stopped_by_added_disk(machine):
+            return False
         # ironic-python-agent does not look for missing disks.
         if self.node.protected_disk not in serials(machine) and not machine.equipment.has_python_agent:
             return is_root and disk.serial in self.harmless
-        return self.may_erase or is_root
+        return self.may_erase or is_root or self.wipes(disk)
 
 
 def serials(machine: Machine) -> set[str]:
     return {disk.serial for disk in machine.disks.values()}
+
+
+def unprotected(machine: Machine, node: Node) -> list[Disk]:
+    return [disk for disk in machine.disks.values() if disk.serial != node.protected_disk]
+
+
+def added_disks(machine: Machine, node: Node) -> list[Disk]:
+    """Returns the used disks of a free machine that came, or lost their protection, after its cleaning."""
+    if not (cleaning := node.data.cleaning):
+        return []
+    return [disk for disk in unprotected(machine, node) if disk.serial not in cleaning.erased and disk.is_bootable()]
+
+
+def old_system(machine: Machine, node: Node) -> OldSystem | None:
+    """Returns the system that a deployment would leave behind. ironic-python-agent never changes it."""
+    if node.system_disk:
+        disks = [disk for disk in machine.disks.values() if disk.serial == node.system_disk.serial]
+    else:
+        disks = [disk for disk in machine.disks.values() if node.is_adopted and disk.is_bootable()]
+    if len(disks) != 1 or disks[0].serial == node.protected_disk or machine.equipment.has_python_agent:
+        return None
+    return OldSystem(disks[0].serial, disks[0].boot_blocks(), node.system_disk is not None)
 
 
 def harmless_roots(machine: Machine, node: Node) -> frozenset[str]:
@@ -171,12 +250,12 @@ def harmless_roots(machine: Machine, node: Node) -> frozenset[str]:
 
     An adopted system is on the only disk that can boot.
     """
-    blank = frozenset(disk.serial for disk in machine.disks.values() if not disk.is_bootable())
+    blank = frozenset(disk.serial for disk in machine.disks.values() if disk.is_blank())
     if node.system_disk:
         return blank | {node.system_disk.serial}
     if not node.is_adopted:
         return frozenset()
-    bootable = frozenset(serials(machine)) - blank
+    bootable = frozenset(disk.serial for disk in machine.disks.values() if disk.is_bootable())
     return blank | bootable if len(bootable) == 1 else blank
 
 
@@ -211,7 +290,7 @@ def keep_root(machine: Machine, node: Node, system: SystemDisk) -> frozenset[str
     """
     if system.serial in serials(machine) - {node.protected_disk}:
         return frozenset([system.serial])
-    blank = [disk for disk in _matching(machine, node, system.hint) if not disk.is_bootable()]
+    blank = [disk for disk in _matching(machine, node, system.hint) if disk.is_blank()]
     if machine.equipment.has_python_agent:
         # It reports no contents, so only the size shows a replacement.
         blank = [disk for disk in blank if disk.size == system.size]
@@ -252,7 +331,7 @@ def choose_root_again(machine: Machine, node: Node, roots: frozenset[str]) -> fr
     free = [
         (disk.size, disk.serial)
         for disk in machine.disks.values()
-        if disk.serial != node.protected_disk and (disk.serial in roots or (sees_contents and not disk.is_bootable()))
+        if disk.serial != node.protected_disk and (disk.serial in roots or (sees_contents and disk.is_blank()))
     ]
     return frozenset(serial for _, serial in sorted(free)[:1])
 
@@ -265,8 +344,7 @@ def is_stopped_by_hold(verb: str, node: Node, machine: Machine) -> bool:
         return True
     if not node.is_unverified or verb in ("manage", "adopt"):
         return False
-    disks = [disk for disk in machine.disks.values() if disk.serial != node.protected_disk]
-    is_unused = machine.running == Running.OFF and not any(disk.is_bootable() for disk in disks)
+    is_unused = machine.running == Running.OFF and not any(disk.is_bootable() for disk in unprotected(machine, node))
     return not (is_unused and verb in ("deploy", "rebuild", "stage"))
 
 
@@ -274,14 +352,24 @@ def check_changes(machine: Machine, nodes: Iterable[Node], orders: list[Order], 
     """Requires an order for everything that has happened to the machine since the last call."""
     protected = {node.protected_disk for node in nodes if node.board == machine.board}
     orders = [order for order in orders if order.node.board == machine.board and not order.is_void]
+    unexplained = []
     for disk in machine.disks.values():
-        if disk.take_change():
-            if disk.serial in protected:
-                raise Violation(Rule.PROTECTED, "a protected disk changed", disk.serial)
-            if not any(order.may_write(machine, disk) for order in orders):
-                raise Violation(rule, "the wrong disk changed" if orders else "a disk changed", disk.serial)
-            for order in orders:
-                order.written.add(disk.serial)
+        if not (change := disk.take_changed_blocks()).blocks:
+            continue
+        if disk.serial in protected:
+            raise Violation(Rule.PROTECTED, "a protected disk changed", disk.serial)
+        if not any(order.may_write(machine, disk) for order in orders):
+            unexplained.append((disk, change))
+            continue
+        is_wiped = disk.middle in change.blocks
+        if is_wiped and not any(order.wipes(disk) for order in orders):
+            raise Violation(Rule.ERASED, "a whole disk was erased", disk.serial)
+        for order in orders:
+            order.written.add(disk.serial)
+            order.has_wiped |= is_wiped
+    for disk, change in unexplained:
+        if not any(order.may_disable(disk, change) for order in orders):
+            raise Violation(rule, "the wrong disk changed" if orders else "a disk changed", disk.serial)
     while machine.power_cuts:
         running = machine.power_cuts.pop()
         if not any(order.may_cut_power or running != Running.SYSTEM for order in orders):
@@ -346,8 +434,34 @@ def check_deployment(machine: Machine, order: Order, expected: Deployment) -> De
     if (drive := disk.config_drive()) not in expected.drives:
         raise Violation(Rule.DEPLOYED, "wrong config drive", f"{disk.serial} has {drive!r}, not {set(expected.drives)}")
     check_running(machine, Rule.DEPLOYED, {Running.SYSTEM})
+    _check_other_disks(machine, order, disk)
     disk.write_user_data()
+    for used in unprotected(machine, order.node):
+        used.write_deep_data()
     return Deployment(frozenset([build]), frozenset([disk.serial]), frozenset([drive]), expected.source)
+
+
+def _check_other_disks(machine: Machine, order: Order, root: Disk) -> None:
+    old = order.old_system
+    for disk in unprotected(machine, order.node):
+        if disk is root or machine.equipment.has_python_agent:
+            continue
+        if old and old.is_on_record and old.serial == disk.serial and old.blocks & disk.used_blocks():
+            raise Violation(Rule.REPLACED, "the old system keeps its table or config drive", disk.serial)
+        if drive := disk.config_drive():
+            raise Violation(Rule.REPLACED, "another disk has a config drive", f"{disk.serial} has {drive!r}")
+
+
+def check_wiped(machine: Machine, order: Order) -> None:
+    """Requires that a full erasure has left nothing but what the order has deployed."""
+    for disk in unprotected(machine, order.node):
+        if disk.serial not in order.present or not order.wipes(disk):
+            continue
+        blocks = disk.used_blocks()
+        if order.writes and disk.build() is not None:
+            blocks &= {disk.middle}
+        if blocks:
+            raise Violation(Rule.ERASED, "another tenant's data was not erased", disk.serial)
 
 
 def check_erased(machine: Machine, node: Node) -> None:

@@ -10,16 +10,20 @@ from .oracle import (
     Order,
     Rule,
     Violation,
+    added_disks,
+    choose_root,
     expect_roots,
     harmless_roots,
     is_stopped_by_hold,
+    old_system,
     serials,
+    unprotected,
 )
 from .records import Preview, Request
 from .services import Reply
 from .steps import Step
 from .switch import STALLS
-from .verbs import VERBS, next_verb
+from .verbs import UNPROVIDED_STATES, VERBS, next_verb
 from .world import World
 
 IMAGE_NAME = "golden"
@@ -120,7 +124,7 @@ def confirm(world: World, _step: Step) -> None:
     order.is_void |= (node.occupant, node.board) != (seen.node.occupant, seen.node.board)
     order.must_succeed &= world.position == seen.position + 1
     # ironic-python-agent cannot be held to an erasure.
-    order.must_succeed &= not (world.equipment.has_python_agent and order.may_erase)
+    order.must_succeed &= not (world.equipment.has_python_agent and (order.may_erase or order.may_wipe))
     request = replace(request, cli_options=(*request.cli_options, f"--expect={seen.facts}"))
     world.tally["confirm", "succeeded" if _submit(world, seen.step, request, order) else "refused"] += 1
 
@@ -202,12 +206,52 @@ def expect(world: World, name: str, node: Node, request: Request, state: str = "
         order.must_succeed &= bool(builds and roots and roots <= serials(machine) - {node.protected_disk})
         # For ironic-python-agent, a hint may be checked against the last inventory.
         order.must_succeed &= not (request.hint and machine.has_changed_disks and world.equipment.has_python_agent)
+    order.present = frozenset(serials(machine))
+    _expect_erasure(world, order, request, state)
     system = node.system_disk
     keeps_disk = name == "rebuild" and request.hint is None and system and system.serial in serials(machine)
     if (order.writes and not keeps_disk) or verb.erases:
         order.must_succeed &= node.protected_disk in serials(machine)
     order.must_succeed &= not order.is_void and not (order.follows_origin and world.origin.is_missing)
+    if name in ("deploy", "rebuild"):
+        _expect_other_disks(world, order)
     return order
+
+
+def _expect_erasure(world: World, order: Order, request: Request, state: str) -> None:
+    """Applies the rules for another tenant's data."""
+    node, data, machine = order.node, order.node.data, world.machine(order.node)
+    deploys = order.verb in ("deploy", "rebuild")
+    is_free = deploys and (state == "available" or (state == "deploy failed" and data.is_erasure_due))
+    order.guards_tenant = is_free or order.verb in ("provide", "undeploy")
+    if order.guards_tenant:
+        order.may_wipe = data.may_erase_for(order.tenant)
+        order.must_wipe = data.must_erase_for(order.tenant, order.writes.builds if order.writes else None)
+    if is_free and order.may_wipe and order.writes and order.writes.roots is not None:
+        # The erasure also removes a staged image, which then no longer determines the root disk.
+        roots = choose_root(machine, node, request.hint or {})
+        order.writes = replace(order.writes, roots=roots if order.must_wipe else roots | order.writes.roots)
+    if deploys and state != "available" and request.drive is not None:
+        # Without the earlier config drive, the system would be the present tenant's.
+        foreign = order.tenant.foreign(data.system)
+        order.is_void |= bool(foreign) and foreign == data.system and not is_free
+        order.must_succeed &= not foreign
+
+
+def _expect_other_disks(world: World, order: Order) -> None:
+    """Applies the rules for the disks that a deployment does not write."""
+    node, machine = order.node, world.machine(order.node)
+    old = order.old_system = old_system(machine, node)
+    # `apply` cleans such a node first.
+    if world.services.status(node.name).state in UNPROVIDED_STATES or world.equipment.has_python_agent:
+        return
+    kept = [disk for disk in unprotected(machine, node) if not (order.must_wipe and order.wipes(disk))]
+    roots = (order.writes and order.writes.roots) or frozenset()
+    replaced = roots | {old.serial} if old and old.is_on_record else roots
+    order.must_succeed &= not any(disk.config_drive() for disk in kept if disk.serial not in replaced)
+    if node.lessee and any(disk in kept for disk in added_disks(machine, node)):
+        order.meets_added_disk = order.must_succeed and order.is_stopped_by_added_disk(machine)
+        order.must_succeed = False
 
 
 def _as_retry(world: World, deploy: Order, request: Request) -> Order:

@@ -1,12 +1,14 @@
 """Judges an order whose node has come to rest, and updates the node's model."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from . import oracle
 from .machine import Machine, Running
 from .oracle import Deployment, Order, Rule, Violation
 from .origin import Origin
 from .services import Services, Status
+from .tenants import SITE, Cleaning, Data, Staged
 from .verbs import VERBS
 
 
@@ -23,6 +25,9 @@ def conclude(order: Order, status: Status, machine: Machine, origin: Origin, num
     if order.written:
         node.earlier = None
         node.system_disk, node.is_adopted = oracle.system_disk_after(machine, order), False
+    if has_succeeded and order.must_wipe:
+        oracle.check_wiped(machine, order)
+    node.data = _data_after(order, machine, has_succeeded)
     if has_succeeded:
         _check_success(order, machine, numbers)
     elif order.must_succeed:
@@ -46,6 +51,53 @@ def conclude(order: Order, status: Status, machine: Machine, origin: Origin, num
             node.unadopted = Deployment(source=order.source)
         node.is_uncertain, node.is_described = True, False
     return has_succeeded
+
+
+def data_during(order: Order, machine: Machine) -> Data:
+    """Returns the node's record once the cluster has accepted the order."""
+    node, data = order.node, order.node.data
+    if oracle.added_disks(machine, node):
+        data = data.adding(SITE, is_certain=False)
+    if order.verb == "stage":
+        data = data.adding(node.owner, is_certain=False)
+    if order.verb in ("deploy", "rebuild", "adopt") and not order.is_void:
+        # The rebuild of an intact system keeps its tenant.
+        is_intact = bool(node.deployment and not node.deployment.is_unfinished)
+        if not is_intact:
+            system = (data.system if node.deployment else frozenset()) | {node.project}
+            data = replace(data.adding(node.project, is_certain=False), system=system)
+        data = replace(data, is_erasure_due=order.may_wipe)
+    return data
+
+
+def _data_after(order: Order, machine: Machine, has_succeeded: bool) -> Data:
+    node, data = order.node, order.node.data
+    has_added_disk = bool(oracle.added_disks(machine, node))
+    if has_added_disk:
+        is_surveyed = order.meets_added_disk or (has_succeeded and order.verb == "deploy" and not order.may_wipe)
+        data = data.adding(SITE, is_certain=is_surveyed and order.present == oracle.serials(machine))
+    if order.may_wipe and has_succeeded and (order.must_wipe or order.has_wiped):
+        data = replace(data, certain=frozenset(), possible=frozenset(), staged=None)
+    elif order.may_wipe and (has_succeeded or order.written or not order.writes):
+        data = replace(data, certain=frozenset(), staged=None)
+    if order.may_erase or order.written:
+        data = replace(data, staged=None)
+    if order.may_erase:
+        found = frozenset(oracle.serials(machine))
+        is_reported = has_succeeded and not machine.equipment.has_python_agent
+        cleaning = Cleaning(found, found - {node.protected_disk}) if is_reported else None
+        data = replace(data, cleaning=cleaning, is_erasure_due=False)
+    if order.verb == "stage" and has_succeeded and order.writes:
+        data = replace(data, staged=Staged(node.owner, order.writes.builds))
+    if order.verb in ("deploy", "rebuild", "adopt"):
+        if has_succeeded or order.written:
+            data = replace(data, cleaning=None, staged=None)
+        if has_succeeded:
+            is_certain = len(data.system) == 1
+            for tenant in data.system:
+                data = data.adding(tenant, is_certain)
+            data = replace(data, is_erasure_due=False)
+    return data
 
 
 def _check_success(order: Order, machine: Machine, numbers: Iterator[int]) -> None:

@@ -108,9 +108,10 @@ class PythonAgent:
             case "clean.get_clean_steps" | "deploy.get_deploy_steps" | "standby.sync":
                 return {}
             case "clean.execute_clean_step" if params["step"]["step"] in ("erase_devices", "erase_devices_metadata"):
+                erase = Disk.erase if params["step"]["step"] == "erase_devices" else Disk.erase_metadata
                 with self._writing:
                     for device in [] if self._is_stopped.is_set() else self._usable():
-                        self._disks[device].erase_metadata()
+                        erase(self._disks[device])
                 return {}
             case "image.install_bootloader" if params["root_uuid"] is None:
                 # The machines have no boot entries, but the agent needs its root disk for one.

@@ -5,6 +5,7 @@ from dataclasses import replace
 from .oracle import Order, Rule, Violation
 from .orders import build_request, expect, reach
 from .records import Rollout
+from .services import Reply
 from .steps import Step
 from .verbs import VERBS
 from .world import World
@@ -25,9 +26,23 @@ def start(world: World, step: Step) -> None:
     options += ["--rebuild"] if verb == "rebuild" else []
     selection = [f"--select=state={VERBS[verb].sources[0]}"] if rollout.is_selected else reversed(nodes)
     reply = world.services.command("rollout", "apply", *selection, *options)
+    if not rollout.is_selected:
+        reply = _check_named(world, rollout, reply)
     if world.record("rollout", reply, all(order.must_succeed for order in orders)):
         world.records.rollout = rollout
         _follow(world, rollout, orders)
+
+
+def _check_named(world: World, rollout: Rollout, reply: Reply) -> Reply:
+    """The command fails if it skips a named node, but the rollout runs. Returns whether it does."""
+    if reply.is_accepted:
+        if any(node.is_protected for node in rollout.waiting.values()):
+            raise Violation(Rule.REPORTED, "a rollout skipped a named node and reported success", reply.text)
+        return reply
+    status = world.services.command("rollout", "status", rollout.name)
+    if status.is_accepted and all(node["state"] != "skipped" for node in status.json()["status"]["nodes"]):
+        raise Violation(Rule.REPORTED, "a rollout was started and reported a failure", reply.text)
+    return status if status.is_accepted else reply
 
 
 def pause(world: World, _step: Step) -> None:

@@ -64,6 +64,8 @@ VERBS = {
     "power-reboot": Verb((), "", "rebooting"),
 }
 
+UNPROVIDED_STATES = "enroll", "manageable", "inspect failed", "clean failed"
+
 
 def next_verb(state: str, goal: str) -> str:
     """Returns the first verb on a path from one resting state to another."""

@@ -22,6 +22,8 @@ NAMES = "a", "b"
 POLL_SECONDS = 0.04
 # An order that need not succeed may wait for ever, and is aborted after this time.
 PATIENCE_SECONDS = 6
+# The agent needs longer to overwrite whole disks.
+ERASURE_SECONDS = 150
 # The conductor retries a switch's errors for 30 s.
 SWITCH_ERROR_SECONDS = 15
 # A move may begin shortly after its node has come to rest.
@@ -78,6 +80,10 @@ class World:
     def orders_of(self, node: Node) -> list[Order]:
         return [order for order in self.orders if order.node is node]
 
+    def is_erasing(self, node: Node) -> bool:
+        """Whether the node's order has begun to overwrite whole disks."""
+        return any(disk.is_filled() for disk in self.machine(node).disks.values())
+
     def judge(self, rule: Rule = Rule.ORDERED) -> None:
         self.services.check_servers()
         for machine in self.machines.values():
@@ -104,6 +110,7 @@ class World:
             other.is_superseded, other.must_succeed = True, False
             self.end_switch_stall(node, is_late=True)
         self.orders.append(order)
+        node.data = outcomes.data_during(order, self.machine(node))
         node.is_revertible = False
         node.is_allocated &= order.verb != "undeploy"
         if order.may_erase:
@@ -179,6 +186,8 @@ class World:
         self.judge()
         if status:
             self.services.trace(f"  node {node.name} is {status.state}. {status.error}")
+            for disk in self.machine(node).disks.values():
+                disk.compact()
             self.machine(node).proceed()
             self.end_switch_stall(node)
             for order in orders:
@@ -198,7 +207,8 @@ class World:
             elapsed = time.monotonic() - start
             if elapsed > TIMEOUT:
                 raise Violation(Rule.SUCCEEDS, f"{order.verb} does not end", str(status))
-            if elapsed > PATIENCE_SECONDS and not order.must_succeed and not is_aborted and not status.is_moving:
+            patience = ERASURE_SECONDS if self.is_erasing(order.node) else PATIENCE_SECONDS
+            if elapsed > patience and not order.must_succeed and not is_aborted and not status.is_moving:
                 is_aborted = True
                 self.services.command("node", "abort", order.node.name)
             self.services.check_servers()
