@@ -45,6 +45,7 @@ Exit codes:
   0  done
   1  the operation failed
   2  wrong usage, or the request was refused: nothing has changed
+     (with several nodes: on those that refused it)
   3  --timeout passed; the operation continues
   4  no member responds, or there is no quorum";
 

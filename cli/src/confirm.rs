@@ -1,7 +1,7 @@
 //! Prompts for confirmation before data is destroyed.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 
 use bessemer_client::Error;
 use bessemer_domain::Cause;
@@ -42,43 +42,74 @@ pub(crate) struct Yes {
 }
 
 impl Yes {
-    pub(crate) const fn apply_to(self, confirm: Confirm) -> Confirm {
-        if self.yes { Confirm::Never } else { confirm }
-    }
-
-    /// The setting for a command that does not read standard input itself.
+    /// The setting, or `Never` if nobody can answer.
     pub(crate) fn at_terminal(self, session: &Session) -> Confirm {
-        terminal(false).map_or(Confirm::Never, |_| self.apply_to(session.confirm))
+        if self.yes || Terminal::open().is_none() { Confirm::Never } else { session.confirm }
     }
 
     /// Asks about something that cannot be undone, and has no preview.
     pub(crate) fn ask(self, session: &Session, question: &str) -> Result<(), Failure> {
         match self.at_terminal(session) {
             Confirm::Never => Ok(()),
-            Confirm::OnLoss | Confirm::Always => ask(question, io::stdin()),
+            Confirm::OnLoss | Confirm::Always => ask("", question),
         }
     }
 }
 
-/// The terminal on which a person can answer, if there is one.
-pub(crate) fn terminal(is_stdin_used: bool) -> Option<Box<dyn Read>> {
-    match is_stdin_used.then(|| File::open("/dev/tty")) {
-        _ if !io::stderr().is_terminal() => None,
-        Some(Ok(terminal)) => Some(Box::new(terminal)),
-        None if io::stdin().is_terminal() => Some(Box::new(io::stdin())),
-        Some(Err(_)) | None => None,
+/// The terminal on which a person reads a question and answers it.
+struct Terminal {
+    keyboard: Box<dyn Read>,
+    screen: Box<dyn Write>,
+}
+
+impl Terminal {
+    /// A person is there if standard input or standard error is a terminal. The other may be a pipe,
+    /// as with `xargs` or `tee`.
+    fn open() -> Option<Self> {
+        match (io::stdin().is_terminal(), io::stderr().is_terminal()) {
+            (true, true) => {
+                Some(Self { keyboard: Box::new(io::stdin()), screen: Box::new(io::stderr()) })
+            }
+            (false, false) => None,
+            _ => {
+                let device = File::options().read(true).write(true).open("/dev/tty").ok()?;
+                Some(Self {
+                    keyboard: Box::new(device.try_clone().ok()?),
+                    screen: Box::new(device),
+                })
+            }
+        }
+    }
+
+    /// Shows the preview and the question. Returns if the person agrees.
+    fn ask(mut self, preview: &str, question: &str) -> Result<(), Failure> {
+        let mut answer = String::new();
+        let mut keyboard = BufReader::new(self.keyboard.take(ANSWER_BYTES_MAX));
+        let read = write!(self.screen, "{}{} [y/N] ", escaped(preview), escaped(question))
+            .and_then(|()| keyboard.read_line(&mut answer));
+        if read.is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+            return Ok(());
+        }
+        Err(not_confirmed())
     }
 }
 
+fn not_confirmed() -> Failure {
+    Failure::refused("not confirmed; nothing was done").hint("--yes skips the question")
+}
+
+fn ask(preview: &str, question: &str) -> Result<(), Failure> {
+    Terminal::open().ok_or_else(not_confirmed)?.ask(preview, question)
+}
+
 /// The question of `apply`. Returns if the person agrees.
-pub(crate) fn destruction(names: &[&str], terminal: impl Read) -> Result<(), Failure> {
-    let question = format!("This destroys the data on the disks of {}. Continue?", listed(names));
-    ask(&question, terminal)
+pub(crate) fn destruction(names: &[&str]) -> Result<(), Failure> {
+    ask("", &format!("This destroys the data on the disks of {}. Continue?", listed(names)))
 }
 
 /// The question below a preview. `action` is a verb such as `undeploy`.
-pub(crate) fn action(action: &str, names: &[&str]) -> Result<(), Failure> {
-    ask(&question(action, names), io::stdin())
+pub(crate) fn action(preview: &str, action: &str, names: &[&str]) -> Result<(), Failure> {
+    ask(preview, &question(action, names))
 }
 
 /// The failure of a confirmed command whose preview no longer holds.
@@ -111,16 +142,6 @@ fn listed(names: &[&str]) -> String {
     }
 }
 
-fn ask(question: &str, terminal: impl Read) -> Result<(), Failure> {
-    eprint!("{} [y/N] ", escaped(question));
-    let mut answer = String::new();
-    let read = BufReader::new(terminal.take(ANSWER_BYTES_MAX)).read_line(&mut answer);
-    if read.is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
-        return Ok(());
-    }
-    Err(Failure::refused("not confirmed; nothing was done").hint("--yes skips the question"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -135,7 +156,11 @@ mod tests {
     #[test]
     fn only_yes_confirms() {
         let answers = ["y\n", " YES\n", "\n", "", "no\n", "yy\n"];
-        let confirms = answers.map(|it| ask("?", it.as_bytes()).is_ok());
+        let terminal = |it: &'static str| Terminal {
+            keyboard: Box::new(it.as_bytes()),
+            screen: Box::new(io::sink()),
+        };
+        let confirms = answers.map(|it| terminal(it).ask("", "?").is_ok());
         assert_eq!(confirms, [true, true, false, false, false, false]);
     }
 }

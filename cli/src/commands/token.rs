@@ -44,8 +44,8 @@ const TOKENS: View<v1::AccessToken> = View {
 /// `bessemer token`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Issue a token that all hosts accept; it is shown only once. Without a site, print its line
-    /// for `token_file`.
+    /// Issue a token that all hosts accept; it is shown only once. With --offline, print its line
+    /// for `token_file` instead.
     Issue(Issue),
     /// List tokens, including those in the hosts' token files.
     List {

@@ -19,7 +19,9 @@ mod values;
 
 pub use self::config_drive::{has_unsealed_drive, opened_drive, shown_drive};
 pub use self::keys::{InvalidKeyRing, KeyRing, generate_key};
-pub use self::private_text::{change_requested, open_text, opened_whole, sealed_parts, shown_node};
+pub use self::private_text::{
+    change_requested, has_unsealed_text, open_text, opened_whole, sealed_parts, shown_node,
+};
 pub use self::registry::{check_pull_secrets, explain_login, registry_login};
 pub use self::request::{has_unsealed_request, is_partly_unsealed};
 pub use self::seal::{NotOpened, has_unsealed, keys_needed, opened, opened_step};

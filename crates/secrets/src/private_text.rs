@@ -1,4 +1,4 @@
-//! Seals the [`Private`] texts: the queries and logins of URLs, and kickstart templates.
+//! Seals the [`Private`] texts: the queries and logins of URLs, kickstart templates and files.
 //!
 //! A URL keeps its host and path, so the core can still validate it. The nonce is derived from the
 //! text, so that equal URLs stay equal. A ciphertext is bound to no node, because a rollout gives one
@@ -10,7 +10,7 @@ use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     ChangeText, FieldChange, ManagementChange, Node, RequestedStep, Step, change_private_map,
-    change_private_value, kickstart_facts,
+    change_private_property, change_private_value, kickstart_facts,
 };
 use bessemer_domain::model::secret::{Private, SEALED_PREFIX};
 use serde_json::Value;
@@ -31,7 +31,11 @@ fn private_parts(word: &str) -> Vec<std::ops::Range<usize>> {
 
 /// Replaces each private part for which `change` has a new text.
 fn change_parts(kind: Private, text: &mut String, mut change: impl FnMut(&str) -> Option<String>) {
-    if kind == Private::Kickstart {
+    if kind == Private::Whole {
+        if let Some(changed) = change(text) {
+            *text = changed;
+        }
+    } else if kind == Private::Kickstart {
         let is_sealed = text.starts_with(SEALED_PREFIX);
         let whole = if is_sealed { text.lines().next().unwrap_or_default() } else { text.as_str() };
         let Some(mut changed) = change(whole) else { return };
@@ -102,7 +106,7 @@ pub fn sealed_parts(kind: Private, text: &str) -> Vec<String> {
 
 /// Whether a private part of the text is not sealed.
 #[must_use]
-pub(crate) fn has_unsealed_text(kind: Private, text: &str) -> bool {
+pub fn has_unsealed_text(kind: Private, text: &str) -> bool {
     let mut is_found = false;
     change_parts(kind, &mut text.to_owned(), |part| {
         is_found |= !part.starts_with(SEALED_PREFIX);
@@ -189,6 +193,13 @@ pub fn change_requested(body: &mut CommandBody, change: ChangeText<'_>) {
                     FieldChange::DriverInfoKey(key, Some(value))
                     | FieldChange::InstanceInfoKey(key, Some(value)) => {
                         change_private_value(key, value, change);
+                    }
+                    FieldChange::Properties(map) => {
+                        map.iter_mut()
+                            .for_each(|(key, it)| change_private_property(key, it, change));
+                    }
+                    FieldChange::PropertiesKey(key, Some(value)) => {
+                        change_private_property(key, value, change);
                     }
                     _ => {}
                 }

@@ -364,6 +364,7 @@ impl Cluster {
                 name: name.to_owned(),
                 spec: Some(spec),
                 port_addresses: vec![format!("52:54:00:{a:02x}:{b:02x}:{c:02x}")],
+                has_system: false,
             })
             .await?;
         Ok(node)

@@ -4,7 +4,7 @@
 //! cannot be restored, so redaction applies only to output that is never written back: responses to
 //! readers, logs, pages and support bundles.
 
-use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::node::{INJECTED_FILES, JsonMap};
 pub use bessemer_domain::model::secret::is_bios_password;
 pub use bessemer_text::redact::{markup, text, without_login};
 use serde::Serialize;
@@ -48,8 +48,8 @@ pub fn object(object: &mut JsonMap) {
             ("user_data" | "file_content", Value::String(data)) if !data.is_empty() => {
                 MASK_BASE64.clone_into(data)
             }
-            // Protobuf's name of `file_content`.
-            ("files", Value::Array(files)) => {
+            // Injected files have a `content`, which is also Protobuf's name of `file_content`.
+            ("files" | INJECTED_FILES, Value::Array(files)) => {
                 for file in files {
                     file.get_mut("content").into_iter().for_each(|it| *it = MASK_BASE64.into());
                     value(file);

@@ -116,6 +116,7 @@ fn status(state: &State, rollout: &Rollout) -> v1::RolloutStatus {
         succeeded_count: count(rollout.succeeded()),
         failed_count: count(rollout.failures.len()),
         skipped_count: count(rollout.plan.skipped.len()),
+        refusal: String::new(),
         missed_count: missed_count(rollout, state.terms_of_rollout(rollout.id)),
         failed_max: count(rollout.spec.limits.failures_max(rollout.plan.nodes.len())),
         waiting_on: rollout::waiting_on(state, rollout).map(|wait| v1::WaitingOn {

@@ -141,6 +141,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
             "its agent needs the token of its virtual media".to_owned()
         }
         "node.boot_token_rule_changed" => "its agent needs no boot token".to_owned(),
+        "node.system_declared" => "the machine runs a system that is yet to be adopted".to_owned(),
         "node.system_disk_found" => format!(
             "the adopted system is on {} {}",
             data["disk"]["name"].as_str().unwrap_or_default(),

@@ -94,8 +94,8 @@ pub struct Config {
     /// Anyone who can reach the API can then create nodes in state `enroll`.
     #[serde(default)]
     pub discovery_driver: Option<String>,
-    /// Default for new nodes: whether automated cleaning erases all data on all disks. A site
-    /// setting.
+    /// Default for new nodes: whether every automated cleaning erases all data on all disks, and not
+    /// only one between tenants. A site setting.
     /// To affect existing nodes too, see `deploy.erase_devices_priority`.
     #[serde(default)]
     pub erase_devices: bool,

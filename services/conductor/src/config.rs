@@ -344,7 +344,7 @@ pub struct HealthChecksConfig {
 pub struct Concurrency {
     /// Maximum concurrent deployments.
     pub deploys: NonZeroUsize,
-    /// Maximum concurrent cleanings.
+    /// Maximum concurrent cleanings. A node does not count while it runs `erase_devices`.
     pub cleans: NonZeroUsize,
 }
 

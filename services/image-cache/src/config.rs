@@ -35,8 +35,8 @@ pub struct Config {
     /// Size limit of all prepared images. The least recently used are evicted for a new one; it is refused if only pinned
     /// images and those used within `keep_used_seconds` remain.
     pub cache_limit_bytes: u64,
-    /// How long an image that is not pinned is kept after its last use; 0 is no limit. A week by default, as Ironic's
-    /// `image_cache_ttl`.
+    /// How long an image is kept after its last use, unless it is pinned or a node is deployed with it; 0 is no limit.
+    /// A week by default, as Ironic's `image_cache_ttl`.
     pub cache_ttl_seconds: u64,
     /// The time for which an image is not evicted after it was prepared, requested or read. A
     /// project that has more than its share of the cache loses that protection if there is no

@@ -77,6 +77,7 @@ async fn create(cluster: &Cluster, name: String) -> anyhow::Result<()> {
         name,
         spec: Some(NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() }),
         port_addresses: Vec::new(),
+        has_system: false,
     };
     cluster.client.create_node(request).await?;
     Ok(())

@@ -71,6 +71,7 @@ impl Fleet {
                 ..NodeSpec::default()
             }),
             port_addresses: vec![format!("52:54:00:00:{a:02x}:{b:02x}")],
+            has_system: false,
         };
         self.client.create_node(request).await.map(drop)
     }

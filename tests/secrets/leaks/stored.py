@@ -120,6 +120,11 @@ def _plant_others(cluster: Cluster, origin: Origin, planted: markers.Markers) ->
             cluster.rest("POST", "/v1/runbooks", {"name": name, "steps": [body | {"order": 1}]})
     ramdisk = origin.url("/files/ramdisk", marker("query in driver_info"), marker("login in driver_info"))
     cluster.cli("node", "create", "--name=spare", "--driver=fake", f"--driver-info=deploy_iso={ramdisk}")
+    files = [{"path": "/etc/key", "content": base64.b64encode(marker("file in properties").encode()).decode()}]
+    cluster.rest("PATCH", "/v1/nodes/spare", [{"op": "add", "path": "/properties/inject_files", "value": files}])
+    cluster.rest("PATCH", "/v1/nodes/spare", [{"op": "add", "path": "/properties/inject_files/0/mode", "value": 384}])
+    shown = cluster.rest("GET", "/v1/nodes/spare")["properties"]["inject_files"]
+    check(shown == [files[0] | {"mode": 384}], f"an admin reads the injected file as {shown}")
     cluster.rest("PUT", "/v1/nodes/one/states/provision", {"target": "rescue", "rescue_password": marker("rescue")})
     cluster.wait_until(lambda: cluster.state("one") == "rescue", "the rescue")
 

@@ -119,7 +119,11 @@ impl Occupant {
                 self.deployment.clear();
                 self.system.clear();
             }
-            Step::Wait(_) | Step::AddPort(_) | Step::Power(_) | Step::ShutDown => {}
+            Step::Wait(_)
+            | Step::AddPort(_)
+            | Step::Protect(_)
+            | Step::Power(_)
+            | Step::ShutDown => {}
             Step::Manage
             | Step::Adopt
             | Step::Raid(_)

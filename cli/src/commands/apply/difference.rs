@@ -14,6 +14,8 @@ use crate::arguments::to_proto;
 use crate::files::manifests::{Machine, RaidWork, Usage};
 use crate::output::json;
 
+const PROTECTION: [&str; 2] = ["spec.protected", "spec.protected_reason"];
+
 /// A node that `apply` cannot bring to its manifest. The text follows its name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Conflict {
@@ -23,7 +25,7 @@ pub(super) enum Conflict {
     )]
     ObserveOnly,
     #[error(
-        "has a system whose adoption has failed, and which its manifest does not describe; \
+        "has a system that is not adopted, and which its manifest does not describe; \
          `bessemer node adopt` keeps it, and --reinstall erases it"
     )]
     FailedAdoption,
@@ -46,6 +48,8 @@ pub(super) enum Step {
     Create,
     /// Update these paths of the spec.
     Set(Vec<String>),
+    /// Update these paths of the protection, which needs a system and would block its deployment.
+    Protect(Vec<String>),
     /// Add a network interface.
     AddPort(String),
     /// Wait for the running operation to end.
@@ -71,6 +75,7 @@ impl fmt::Display for Step {
         match self {
             Self::Create => f.write_str("enroll it"),
             Self::Set(paths) => write!(f, "change {}", paths.join(", ")),
+            Self::Protect(_) => f.write_str("protect it"),
             Self::AddPort(address) => write!(f, "add port {address}"),
             Self::Wait(state) => write!(f, "wait: it is `{state}`"),
             Self::Manage => f.write_str("take it under management"),
@@ -106,6 +111,8 @@ pub(super) fn steps(
     let Some(node) = node else {
         let mut steps = vec![Step::Create];
         steps.extend(way(machine, &Node::default(), "enroll", verdict)?);
+        let is_protected = machine.spec.protected && gets_system(machine);
+        steps.extend(is_protected.then(|| Step::Protect(PROTECTION.map(String::from).into())));
         return Ok(steps);
     };
     let mut steps = Vec::new();
@@ -131,13 +138,24 @@ pub(super) fn steps(
     if stays_deployed && adds_only_uefi(machine, &current) {
         paths.retain(|path| path != "spec.properties.capabilities");
     }
+    let installs =
+        way.iter().any(|it| matches!(it, Step::Deploy(_) | Step::Rebuild(_) | Step::Adopt));
+    let is_later =
+        |path: &mut String| installs && machine.spec.protected && PROTECTION.contains(&&**path);
+    let protection = Vec::from_iter(paths.extract_if(.., is_later));
     if !paths.is_empty() {
         steps.push(Step::Set(paths));
     }
     let missing = machine.ports.iter().filter(|port| !ports.contains(port));
     steps.extend(missing.cloned().map(Step::AddPort));
     steps.extend(way);
+    steps.extend((!protection.is_empty()).then_some(Step::Protect(protection)));
     Ok(steps)
+}
+
+/// Whether a new node for this manifest ends `active`.
+pub(super) fn gets_system(machine: &Machine) -> bool {
+    machine.deployment.is_some() || machine.usage == Usage::InUse
 }
 
 fn adds_only_uefi(machine: &Machine, current: &NodeSpec) -> bool {
@@ -529,6 +547,22 @@ mod tests {
         assert_eq!(changed(&none, &[], &NodeSpec::default()), Vec::<String>::new());
         let other = spec(serde_json::json!({"driver_info": {"snmp": {"port": 162}}}));
         assert_eq!(changed(&other, &[], &current), ["spec.driver_info.snmp"]);
+    }
+
+    #[test]
+    fn protects_after_the_deployment() {
+        let mut machine = machine();
+        machine.spec.protected = true;
+        machine.named = vec!["protected".to_owned()];
+        for node in [None, Some(node("available", "")), Some(node("active", ""))] {
+            let steps = steps(&machine, node.as_ref(), &machine.ports, &Verdict::Replaced).unwrap();
+            let [.., Step::Deploy(_) | Step::Rebuild(_), Step::Protect(_)] = steps[..] else {
+                panic!("{steps:?}");
+            };
+            assert!(!steps.iter().any(|it| matches!(it, Step::Set(_))), "{steps:?}");
+        }
+        let steps = steps(&machine, Some(&node("active", "")), &machine.ports, &Verdict::Matches);
+        assert_eq!(steps, Ok(vec![Step::Set(vec!["spec.protected".to_owned()])]));
     }
 
     #[test]

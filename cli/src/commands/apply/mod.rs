@@ -92,7 +92,7 @@ struct Planned {
     /// The parts of the deployment that differ from the manifest, and that need `--reinstall`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pending: Vec<String>,
-    /// Whether the machine runs a system whose adoption has failed, and is therefore not cleaned.
+    /// Whether the machine runs a system that is not adopted, and is therefore not cleaned.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_unadopted: bool,
     /// The occupant for which the plan was made. `None` if the node is not known yet.
@@ -181,15 +181,12 @@ impl Apply {
         }
         let erased = wanted.machines.iter().zip(&plan).filter(|it| it.1.destroys_data);
         Box::pin(applied.warn_of_edits(erased.map(|it| it.0).collect())).await;
-        let is_stdin_used = self.files.iter().any(|file| file.as_os_str() == "-");
-        if self.yes.apply_to(session.confirm) != Confirm::Never
-            && plan.iter().any(|it| it.destroys_data)
-            && let Some(terminal) = confirm::terminal(is_stdin_used)
+        if self.yes.at_terminal(session) != Confirm::Never && plan.iter().any(|it| it.destroys_data)
         {
             bind_to_previews(session, &mut plan, orders).await?;
             let names: Vec<_> =
                 plan.iter().filter(|it| it.destroys_data).map(|it| it.name.as_str()).collect();
-            confirm::destruction(&names, terminal)?;
+            confirm::destruction(&names)?;
         }
         let began = Instant::now();
         let mut outcomes = applied.machines(&wanted.machines, &plan).await;
@@ -250,7 +247,7 @@ fn show(format: Format, plan: &[Planned], is_dry_run: bool) -> Result<(), Failur
                 format!("is left alone: its manifest says that it is {reason}"),
             ]);
         } else if *is_unadopted {
-            let what = "is not cleaned: it runs a system whose adoption has failed; `bessemer node \
+            let what = "is not cleaned: it runs a system that is not adopted; `bessemer node \
                         adopt` keeps that, and `node provide` erases it";
             table.row(vec![name.clone(), what.to_owned()]);
         } else if !pending.is_empty() {

@@ -232,7 +232,7 @@ impl Reconciler<'_> {
         let verb = NodeVerbRequest { node: name.clone(), version, ..Default::default() };
         Ok(match step {
             Step::Create => (client.create_node(creation(machine)).await?, Goal::Rest),
-            Step::Set(paths) => {
+            Step::Set(paths) | Step::Protect(paths) => {
                 let request =
                     UpdateNodeRequest { node: name, version, ..update(machine, &node, paths) };
                 (client.update_node(request).await?, Goal::Rest)
@@ -287,10 +287,14 @@ pub(super) fn shutdown(node: &str, version: u64, timeout: Option<Duration>) -> S
 pub(super) fn creation(machine: &Machine) -> CreateNodeRequest {
     let mut spec = machine.spec.clone();
     spec.extra = with_origin(spec.extra, &machine.origin);
+    if difference::gets_system(machine) {
+        (spec.protected, spec.protected_reason) = Default::default();
+    }
     CreateNodeRequest {
         name: machine.name.clone(),
         spec: Some(spec),
         port_addresses: machine.ports.clone(),
+        has_system: machine.usage == Usage::InUse,
         ..CreateNodeRequest::default()
     }
 }

@@ -58,6 +58,7 @@ impl Create {
                 name: self.name,
                 spec: Some(self.spec.spec()),
                 port_addresses: self.ports,
+                has_system: false,
             })
             .await?;
         print_warnings(&node, node.status.iter().flat_map(|it| &it.order_warnings));
@@ -92,6 +93,11 @@ impl Set {
         let update = self.update()?;
         if self.keep_system {
             return super::hand_over::run(session, &self.change, update).await;
+        }
+        if self.change.selection.is_dry_run() {
+            let meant = self.change.selection.resolve(session).await?;
+            let set = |node| Request::UpdateNode(UpdateNodeRequest { node, ..update.clone() });
+            return preview_edit(session, &meant, set).await;
         }
         let ask = async |NodeRequest { node, command_id, version }| {
             let request = UpdateNodeRequest { command_id, node, version, ..update.clone() };
@@ -146,7 +152,9 @@ impl Delete {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let meant = self.change.selection.resolve_for(session, "delete").await?;
         if self.change.selection.is_dry_run() {
-            return preview_deletion(session, &meant).await;
+            let delete =
+                |node| Request::DeleteNode(DeleteNodeRequest { node, ..Default::default() });
+            return preview_edit(session, &meant, delete).await;
         }
         let asks = self.yes.at_terminal(session) == confirm::Confirm::Always;
         let shown = if asks { confirm_deletion(session, &meant).await? } else { [].into() };
@@ -187,23 +195,26 @@ impl Delete {
     }
 }
 
-/// Lists the nodes that would be deleted, and fails if others would be refused.
-async fn preview_deletion(session: &Session, meant: &SelectedNodes) -> Result<(), Failure> {
+/// Lists the nodes that would accept the request, and fails if others would refuse it.
+async fn preview_edit(
+    session: &Session,
+    meant: &SelectedNodes,
+    request: impl Fn(String) -> Request,
+) -> Result<(), Failure> {
     let mut nodes = meant.read(session).await?;
     let mut refusals = Vec::new();
     for batch in nodes.chunks(PREVIEWS_MAX) {
         let change = |node: &Node| {
-            let node = super::label(node).to_owned();
-            let request = Request::DeleteNode(DeleteNodeRequest { node, ..Default::default() });
-            message!(preview_changes_request::Change { request: Some(request) })
+            let request = Some(request(super::label(node).to_owned()));
+            message!(preview_changes_request::Change { request })
         };
         let request =
             message!(PreviewChangesRequest { changes: batch.iter().map(change).collect() });
         match session.client.preview_changes(request).await {
             Ok(preview) => refusals.extend(preview.outcomes.into_iter().map(|it| it.refusal)),
-            // A reader may not preview a deletion.
+            // A reader may not preview a change.
             Err(Error::Refused(it)) => {
-                eprintln!("warning: the deletion was not checked: {}", it.message);
+                eprintln!("warning: the change was not checked: {}", it.message);
                 break;
             }
             Err(error) => return Err(error.into()),
@@ -213,6 +224,7 @@ async fn preview_deletion(session: &Session, meant: &SelectedNodes) -> Result<()
     nodes.retain(|_| refused.next().is_none_or(String::is_empty));
     session.format.list(&nodes, &NODES)?;
     refusals.retain(|it| !it.is_empty());
+    refusals.dedup();
     if refusals.is_empty() { Ok(()) } else { Err(Failure::refused(refusals.join("; "))) }
 }
 
@@ -222,8 +234,8 @@ async fn confirm_deletion(
     meant: &SelectedNodes,
 ) -> Result<BTreeMap<String, Node>, Failure> {
     let nodes = meant.read(session).await?;
-    eprintln!("{}", NODES.table(&nodes, false, SystemTime::now()).render());
-    confirm::action("delete", &Vec::from_iter(nodes.iter().map(super::label)))?;
+    let table = format!("{}\n", NODES.table(&nodes, false, SystemTime::now()).render());
+    confirm::action(&table, "delete", &Vec::from_iter(nodes.iter().map(super::label)))?;
     Ok(meant.clone().names().into_iter().zip(nodes).collect())
 }
 

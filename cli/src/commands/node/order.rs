@@ -67,15 +67,12 @@ impl Order {
         goal: impl Fn(&Node) -> Goal,
     ) -> Result<(), Failure> {
         let change = &self.verb.change;
-        let meant = match self.allocation {
-            Some(_) => change.selection.resolve(session).await?,
-            None => {
-                change
-                    .selection
-                    .resolve_for(session, name_of(&action(change.asked(String::new()))))
-                    .await?
-            }
+        let example = action(change.asked(String::new()));
+        let selection = match self.allocation {
+            Some(_) => &change.selection.with_allocated(),
+            None => &change.selection,
         };
+        let meant = selection.resolve_for(session, name_of(&example)).await?;
         // A node can be allocated between the list and its order.
         let unallocated = matches!(&meant, SelectedNodes::Many(batch) if batch.unallocated);
         let order = |action| {
@@ -97,7 +94,6 @@ impl Order {
         if !self.expect.is_empty() && meant.clone().names().len() > self.expect.len() {
             return Err(Failure::refused("--expect has fewer facts than there are nodes"));
         }
-        let example = action(change.asked(String::new()));
         let mut confirmed = BTreeMap::new();
         let asks = self.asks(session);
         if let Some(verb) = question_for(&example, asks) {
@@ -158,11 +154,11 @@ async fn confirm(
         let refusals = names.into_iter().zip(previews);
         return Ok(refusals.filter_map(|(name, it)| Some((name, Err(it.err()?)))).collect());
     }
-    let mut labels = Vec::new();
+    let (mut shown, mut labels) = (String::new(), Vec::new());
     for (node, preview) in nodes.iter().zip(&previews) {
         match preview {
             Ok(preview) => {
-                eprint!("{}", escaped(&preview::text(preview, false)));
+                shown += &preview::text(preview, false);
                 labels.push(label(node));
             }
             Err(error) => {
@@ -171,7 +167,7 @@ async fn confirm(
         }
     }
     if !labels.is_empty() {
-        confirm::action(verb, &labels)?;
+        confirm::action(&shown, verb, &labels)?;
     }
     let facts = previews.into_iter().map(|it| it.map(|it| preview::confirmed_facts(&it)));
     Ok(names.into_iter().zip(facts).collect())

@@ -80,12 +80,26 @@ pub(super) async fn show(
     Err(hints.into_iter().fold(failure, Failure::hint))
 }
 
-/// Adds previews to the plan of a rollout or of a manifest.
+/// Adds previews to the plan of a rollout. Fails if one shows that its node would fail.
 pub(crate) async fn append(
     session: &Session,
     requests: impl Iterator<Item = impl Future<Output = Result<OrderPreview, Error>>>,
 ) -> Result<(), Failure> {
-    if session.format.is_prose() { print_all(&fetch(requests).await) } else { Ok(()) }
+    let previews = fetch(requests).await;
+    if session.format.is_prose() {
+        print_all(&previews)?;
+    }
+    let fails = |preview: &&Result<OrderPreview, Error>| match preview {
+        Ok(preview) => preview.would_fail,
+        Err(Error::Refused(it)) => ![Code::PermissionDenied, Code::Unavailable].contains(&it.code),
+        Err(_) => false,
+    };
+    match (previews.iter().filter(fails).count(), previews.len()) {
+        (0, _) => Ok(()),
+        (failed, count) => {
+            Err(Failure::refused(format!("the rollout would fail for {failed} of {count} nodes")))
+        }
+    }
 }
 
 pub(crate) fn print_all(previews: &[Result<OrderPreview, Error>]) -> Result<(), Failure> {

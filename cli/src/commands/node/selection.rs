@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use bessemer_domain::Cause;
-use bessemer_domain::model::selector::{NodeKey, Selector};
+use bessemer_domain::model::selector::{Field, NodeKey, Requirement, Selector};
 use bessemer_domain::queries::selection::describe_skip;
 use bessemer_proto::message;
 use bessemer_proto::v1::{GetNodeRequest, Node, SelectNodesRequest, SelectNodesResponse};
@@ -21,7 +21,7 @@ pub(super) const REQUESTS_MAX: usize = 64;
 const LISTED_MAX: usize = 10;
 
 /// The nodes that a command applies to.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Selection {
     /// Names or ids. `rack1-n[01-40]` and `n[1,3,7-9]` stand for several
     #[arg(value_name = "NODE", required_unless_present = "select")]
@@ -29,7 +29,7 @@ pub(crate) struct Selection {
     /// Select nodes instead, as in `state=available,trait!=CUSTOM_GPU,extra.rack in (r1,r2)`. A
     /// deployment, or an operation that selects by `state`, skips allocated nodes unless
     /// `allocated=true` or `allocated=any`. One that stops or erases machines skips protected nodes
-    /// unless `protected=true` or `protected=any`, and systems whose adoption has failed.
+    /// unless `protected=true` or `protected=any`, and systems that are not adopted.
     #[arg(long, value_name = "SELECTOR", conflicts_with = "nodes")]
     select: Option<Selector>,
     /// Preview a destructive operation, or else list the nodes, and change nothing.
@@ -72,6 +72,18 @@ impl Selection {
 
     pub(crate) const fn selector(&self) -> Option<&Selector> {
         self.select.as_ref()
+    }
+
+    /// The same selection for an operation that names an allocation, and so needs allocated nodes.
+    pub(super) fn with_allocated(&self) -> Self {
+        let mut selection = self.clone();
+        let any = Requirement::any_of(
+            NodeKey::Field(Field::Allocated),
+            vec!["true".into(), "false".into()],
+        );
+        let selector = selection.select.as_mut().filter(|it| !it.mentions(Field::Allocated));
+        selector.into_iter().for_each(|it| it.requirements.push(any.clone()));
+        selection
     }
 
     /// The only named node. `None` for a range, several names or `--select`.
@@ -161,8 +173,7 @@ pub(crate) fn skipped(found: &SelectNodesResponse) -> Vec<(String, String)> {
         let noun = if count == 1 { "node" } else { "nodes" };
         let names = escaped(&names.join(", ")).to_string();
         if cause == Cause::SystemNotAdopted.as_str() {
-            let phrase =
-                format!("{count} {noun} with a system whose adoption has failed ({names})");
+            let phrase = format!("{count} {noun} with a system that is not adopted ({names})");
             return (phrase, "to include such nodes, name them".to_owned());
         }
         let remedy = format!("to include {word} nodes, name them, or add `{word}=any` to --select");

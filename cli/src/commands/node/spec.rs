@@ -45,8 +45,8 @@ pub(crate) struct SpecArguments {
     /// Whether the node is cleaned before it becomes `available`.
     #[arg(long, value_name = "true|false")]
     automated_clean: Option<bool>,
-    /// Whether automated cleaning also erases all data on all disks, which can take days. A new
-    /// node defaults to the site's setting.
+    /// Whether every automated cleaning erases all data on all disks, and not only one between
+    /// tenants. That can take days. A new node defaults to the site's setting.
     #[arg(long, value_name = "true|false")]
     erase_devices: Option<bool>,
     /// Free-form description.

@@ -22,7 +22,7 @@ use crate::commands::node::refusal::with_options;
 use crate::commands::node::selection::{Selection, skipped};
 use crate::confirm::{self, Confirm};
 use crate::failure::Failure;
-use crate::output::{escaped, print};
+use crate::output::print;
 use crate::session::Session;
 
 /// Options of `rollout plan` and `rollout apply`.
@@ -268,12 +268,14 @@ impl RolloutArguments {
         if asks == Confirm::OnLoss && !loses_data && !self.rebuild {
             return Ok(());
         }
-        eprint!("\n{}", escaped(&shown));
         let names: Vec<_> = pending(plan)
             .map(|it| if it.name.is_empty() { &*it.node_id } else { &it.name })
             .collect();
-        confirm::action(self.verb(), &names)?;
-        if read().await.0 != shown {
+        confirm::action(&format!("\n{shown}"), self.verb(), &names)?;
+        // A node that the plan skips must not join after the question.
+        let now = session.client.plan_rollout(request.clone()).await.map_err(with_options)?;
+        let ids = |plan| Vec::from_iter(pending(plan).map(|it| &it.node_id));
+        if ids(&now) != ids(plan) || read().await.0 != shown {
             let message = "a node or the image has changed since the preview; nothing was done";
             return Err(confirm::outdated(message));
         }
@@ -287,7 +289,7 @@ fn pending(plan: &Rollout) -> impl Iterator<Item = &RolloutNode> {
 
 impl Apply {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let (begun, missed) = match self.start(session).await {
+        let begun = match self.start(session).await {
             Ok(Some(begun)) => begun,
             Ok(None) => return Ok(()),
             Err(failure) => return Err(self.as_repeat(session, failure).await),
@@ -303,7 +305,7 @@ impl Apply {
         } else {
             session.format.show(&begun, &view::ROLLOUTS)?;
         }
-        follow::check_missed(&begun, missed)
+        follow::check_missed(&begun)
     }
 
     /// A rollout takes its nodes out of the state that selected them, so its repeat can fail before
@@ -320,8 +322,7 @@ impl Apply {
     }
 
     /// Shows the plan, and starts the rollout unless this is a dry run.
-    /// Also returns the plan's `missed_count`, because a confirmed request leaves those nodes out.
-    async fn start(&self, session: &Session) -> Result<Option<(Rollout, u32)>, Failure> {
+    async fn start(&self, session: &Session) -> Result<Option<Rollout>, Failure> {
         if self.asked.has_nothing_to_do(session).await? {
             return Ok(None);
         }
@@ -339,6 +340,10 @@ impl Apply {
             let turns = self.asked.turns(request.clone(), &plan)?.into_iter();
             let previews = turns.map(|it| session.client.preview_rollout_turn(it));
             preview::append(session, previews).await?;
+            let refusal = &status(&plan).refusal;
+            if !refusal.is_empty() {
+                return Err(Failure::refused(refusal));
+            }
         }
         let count = status(&plan).pending_count as usize;
         if count > self.max_nodes {
@@ -350,22 +355,19 @@ impl Apply {
                 Failure::refused(message).hint("nothing was done; raise --max-nodes to allow this")
             );
         }
-        let missed = status(&plan).missed_count;
         if is_dry_run {
-            return follow::check_missed(&plan, missed).map(|()| None);
+            return follow::check_missed(&plan).map(|()| None);
         }
         let asks = self.yes.at_terminal(session);
         // A rollout of runbooks erases nothing.
         let may_lose = asks == Confirm::OnLoss && self.asked.runbooks.is_empty();
         if (asks == Confirm::Always || may_lose) && count > 0 {
             Box::pin(self.asked.confirm(session, &request, &plan, asks)).await?;
-            // A node that the plan skips must not join after the question.
-            request.nodes = pending(&plan).map(|it| it.node_id.clone()).collect();
         }
         let image = request.spec.as_mut().and_then(|spec| spec.deployment.as_mut()?.image.as_mut());
         if let Some((argument, image)) = self.asked.image.as_deref().zip(image) {
             crate::commands::upload::if_needed(session, argument, image).await?;
         }
-        Ok(Some((session.client.create_rollout(request).await?, missed)))
+        Ok(Some(session.client.create_rollout(request).await?))
     }
 }

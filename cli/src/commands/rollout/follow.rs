@@ -51,7 +51,7 @@ fn verdict(rollout: &Rollout, status: &RolloutStatus) -> Option<Result<(), Failu
     let look = format!("`bessemer rollout status {name}` names the machines");
     match status.state.as_str() {
         _ if status.in_flight_count > 0 => None,
-        "completed" if status.failed_count == 0 => Some(check_missed(rollout, status.missed_count)),
+        "completed" if status.failed_count == 0 => Some(check_missed(rollout)),
         "completed" => {
             let what = format!("has ended, and {} machines failed", status.failed_count);
             Some(Err(failed(what).hint(look)))
@@ -68,12 +68,13 @@ fn verdict(rollout: &Rollout, status: &RolloutStatus) -> Option<Result<(), Failu
     }
 }
 
-/// Fails if the rollout skips `count` nodes that were named, and that need its work.
-pub(super) fn check_missed(rollout: &Rollout, count: u32) -> Result<(), Failure> {
+/// Fails if the rollout skips nodes that were named, and that need its work.
+pub(super) fn check_missed(rollout: &Rollout) -> Result<(), Failure> {
+    let status = status(rollout);
+    let count = status.missed_count;
     if count == 0 {
         return Ok(());
     }
-    let status = status(rollout);
     let first = status.nodes.iter().find(|it| it.state == "skipped" && !it.name.is_empty());
     let example =
         first.map(|it| format!(", such as {}: {}", it.name, it.reason)).unwrap_or_default();

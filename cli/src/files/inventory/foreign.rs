@@ -1,8 +1,9 @@
 //! Translates the entries of NetBox, MAAS and OpenShift to the keys of instackenv.json.
 
+use bessemer_domain::model::node::safety_key_like;
 use serde_json::{Map, Value};
 
-use super::node::is_empty;
+use super::node::{is_empty, text};
 use crate::files::input::boolean;
 use crate::files::manifests::metal3;
 
@@ -83,6 +84,8 @@ pub(super) fn translate(
             "oob_ip" | "boot_interface" | "interface_set" | "interfaces" => {
                 lost.push(format!("{key} except for addresses"));
             }
+            // As in any other entry, it is applied or refused.
+            _ if safety_key_like(key).is_some() => drop(node.insert(key.clone(), value.clone())),
             _ => lost.push(key.clone()),
         }
     }
@@ -104,6 +107,14 @@ fn openshift(entry: &mut Value, node: &mut Map<String, Value>, problems: &mut Ve
     match take(entry, "/rootDeviceHints").map(metal3::root_device_hints).transpose() {
         Ok(hints) => node.extend(hints.map(|it| ("root_device".to_owned(), it))),
         Err(error) => problems.push(format!("rootDeviceHints: {error}")),
+    }
+    if let Some(mode) = take(entry, "/automatedCleaningMode") {
+        match metal3::is_cleaned(&text(&mode)) {
+            Ok(is_cleaned) => {
+                node.extend(is_cleaned.map(|it| ("automated_clean".into(), it.into())))
+            }
+            Err(reason) => problems.push(reason),
+        }
     }
     if let Some(mode) = take(entry, "/bootMode") {
         match mode.as_str().and_then(metal3::boot_capabilities) {

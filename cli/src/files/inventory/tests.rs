@@ -211,6 +211,32 @@ fn fields_are_kept_or_named() {
 }
 
 #[test]
+fn protections_in_entries_of_other_products_are_applied_or_refused() {
+    let read =
+        |entry: &str| machines(format!("- {entry}").as_bytes(), &Options::default()).remove(0).1;
+    let openshift = "hostName: n1, bmcAddress: 10.0.7.1";
+    for (mode, is_cleaned) in [("disabled", false), ("metadata", true)] {
+        let machine = read(&format!("{{{openshift}, automatedCleaningMode: {mode}}}"));
+        assert_eq!(machine.request.spec.unwrap().automated_clean, Some(is_cleaned));
+    }
+    for (entry, expected) in [
+        (format!("{{{openshift}, automatedCleaningMode: never}}"), "neither metadata nor disabled"),
+        (
+            format!("{{{openshift}, skip_block_devices: [{{serial: S}}]}}"),
+            "properties.skip_block_devices",
+        ),
+        ("{hostname: n1, power_address: 10.0.7.1, protected: true}".into(), "the field protected"),
+        (
+            "{pm_addr: 10.0.7.1, automatedCleaningMode: disabled}".into(),
+            "the field automated_clean",
+        ),
+    ] {
+        let problems = read(&entry).problems;
+        assert!(problems.iter().any(|it| it.contains(expected)), "{entry}: {problems:?}");
+    }
+}
+
+#[test]
 fn a_workbook_that_unpacks_too_far_is_refused() {
     let mut book = zip::ZipWriter::new(Cursor::new(Vec::new()));
     book.start_file("xl/sharedStrings.xml", zip::write::SimpleFileOptions::default()).unwrap();

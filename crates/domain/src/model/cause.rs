@@ -51,7 +51,7 @@ causes! {
     ///
     /// Remedy: name the node, or add `protected=any` to the selector.
     NodeProtected = "NODE_PROTECTED", None;
-    /// A selection skips the node, because its machine has a system whose adoption has failed.
+    /// A selection skips the node, because its machine has a system that is not adopted.
     ///
     /// Remedy: adopt the system, or name the node.
     SystemNotAdopted = "SYSTEM_NOT_ADOPTED", None;

@@ -25,6 +25,8 @@ pub enum Observation {
     RootDisk(Disk),
     /// The other disks that have a config drive.
     OtherConfigDrives(Vec<Disk>),
+    /// The free machine has a disk with contents that no cleaning has erased.
+    UsedDiskAdded,
     /// The digest that the deployment's checksum file lists.
     SourceChecksum(ImageChecksum),
     /// The result of the running erase step of this plan.

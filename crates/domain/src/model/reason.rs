@@ -111,7 +111,7 @@ reasons! {
     /// The step needs a deployment, but the node has none.
     DeploymentMissing = "DEPLOYMENT_MISSING",
         "Deploy again. If the error persists, report a bug.";
-    /// The agent found other disks than the operation's preview has shown.
+    /// The agent found other disks than the operation's preview has shown, or a used disk that the cleaning has missed.
     DisksChanged = "DISKS_CHANGED",
         "Repeat the `--dry-run`, which now shows the current disks.";
     /// Cleaning found fewer disks than the machine had, or than its BMC lists.

@@ -5,6 +5,8 @@
 //! | a password or key; an injected file; a BIOS password | [`is_secret_in`] | whole | nobody, except in templates to admins |
 //! | the query and the login of a URL | [`Private::Url`] | in place | those who may deploy |
 //! | a kickstart template | [`Private::Kickstart`] | whole | those who may deploy |
+//! | a file of `properties.inject_files` | [`Private::Whole`] | whole | those who may deploy |
+//! | the secret of a machine's URLs | [`Private::Whole`] | whole | nobody |
 //! | a config drive | [`super::node::ConfigDrive::change_private_parts`] | by part | those who may deploy |
 //! | the hash of a rescue password | its command | whole | nobody |
 
@@ -20,6 +22,8 @@ pub enum Private {
     Url,
     /// A kickstart template.
     Kickstart,
+    /// A text of which no part may be read.
+    Whole,
 }
 
 /// Whether the value of this key of the object is a secret.

@@ -1,8 +1,8 @@
 //! The secrets in the URLs from which a machine fetches its files, and at which it reports.
 //!
-//! A conductor generates each secret before a plan's first step. No node or event that the API
-//! shows with masked secrets contains one. Work that version 0.1.0 started has none, and
-//! keeps the URLs that its machine already has.
+//! A conductor generates each secret before a plan's first step, and seals it, because the URLs
+//! lead to config drives. Work that version 0.1.0 started has none, and keeps the URLs that its
+//! machine already has.
 
 use std::collections::BTreeMap;
 
@@ -64,8 +64,24 @@ impl UrlSecrets {
         }
     }
 
-    pub(crate) fn has(&self, deployment: CommandId) -> bool {
-        self.deployments.contains_key(&deployment)
+    pub(crate) fn of_deployment(&self, deployment: CommandId) -> Option<&String> {
+        self.deployments.get(&deployment)
+    }
+
+    /// The secret of the deploy ramdisk, as it is stored.
+    #[must_use]
+    pub fn of_agent(&self) -> Option<&str> {
+        self.agent.as_deref()
+    }
+
+    /// Replaces the secret of a deployment by the same one in another sealed form.
+    pub(crate) fn replace(&mut self, deployment: CommandId, secret: String) {
+        self.deployments.entry(deployment).and_modify(|it| *it = secret);
+    }
+
+    /// All secrets. They must be opened before a token is derived from them.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        self.deployments.values_mut().chain(&mut self.agent)
     }
 
     /// The secret part of one of a deployment's URLs.

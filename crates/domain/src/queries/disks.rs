@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+pub use super::added_disks::{added_disks, check_added_disks};
 pub use super::installer_disk::{
     Bay, InstallerDisk, check_installer_disk, check_installer_request, installer_disk,
 };
@@ -15,7 +16,7 @@ use crate::model::survey::identity::{is_volume, stable_hints};
 use crate::model::survey::protection::listed_ids;
 use crate::model::survey::{
     DiskRules, Fate, Home, KnownDisks, ListedMedium, MediumKind, Place, Purpose, Relocation,
-    RootRequest, Source, Survey, Work, Writer,
+    RootRequest, Source, Survey, Work, Writer, plan,
 };
 use crate::model::{Invalid, Problem, Reason};
 
@@ -25,6 +26,27 @@ pub fn last_survey<'a>(state: &'a State, node: &Node) -> Cow<'a, Survey> {
     let from_inventory =
         || node.inventory.as_deref().map(Survey::from_inventory).unwrap_or_default();
     state.survey(node.id).map_or_else(|| Cow::Owned(from_inventory()), Cow::Borrowed)
+}
+
+/// Checks the disks other than the root disk that have a config drive. cloud-init may read any of them.
+///
+/// # Errors
+/// If one is a local disk that the node does not protect.
+pub fn check_config_drives(state: &State, node: &Node, others: &[Disk]) -> Result<(), Problem> {
+    let survey = last_survey(state, node);
+    let cleaning = plan(&survey, &rules(state, node)?, &Work::new(None, Fate::Erased));
+    let mut disks = survey.disks.iter().zip(cleaning.fates).filter(|it| it.1.fate == Fate::Erased);
+    let Some((found, _)) = disks.find(|it| others.iter().any(|other| other.name == it.0.disk.name))
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "disk {} has an old config drive, from which the new system could take its name and keys; \
+         nothing was written. Remove that partition or the disk, clean the node, or protect the disk \
+         to accept that",
+        found.disk
+    );
+    Err(Problem::new(Reason::AmbiguousRootDevice, message))
 }
 
 /// The node's disks, as agents have seen them.

@@ -1,5 +1,6 @@
 //! Whether an order destroys something that may be in use, so that a person should confirm it.
 
+use super::added_disks::is_unused;
 use super::disks::last_survey;
 use super::preview::Preview;
 use super::readiness::is_simulated;
@@ -38,7 +39,5 @@ pub(super) fn of_order(state: &State, node: &Node, preview: &Preview) -> bool {
 
 /// Whether a cleaning has erased all disks, and nothing but a staged image was written since.
 fn is_clean(state: &State, node: &Node) -> bool {
-    (state.storage(node.id).disks.is_erased
-        || (node.machine.staged.is_some() && state.home(node).is_none()))
-        && !state.warnings(node.id).contains_key(&Topic::UncleanedDisks)
+    is_unused(state, node) && !state.warnings(node.id).contains_key(&Topic::UncleanedDisks)
 }

@@ -12,11 +12,13 @@ use crate::model::erasure::ErasePolicy;
 use crate::model::node::{
     BootRequest, DiskHints, DiskPolicy, NodeSpec, StaticNetwork, key_findings, misplaced_keys,
 };
-use crate::model::selector::matching::values_of;
-use crate::model::selector::{NodeKey, Requirement, Selector};
+use crate::model::selector::{Field, NodeKey, Requirement, Selector};
 
 /// A key of `extra` resembles another within one edit, and within two from this length on.
 const LONG_KEY: usize = 6;
+
+/// A shorter value resembles another only if they differ by case.
+const LONG_VALUE: usize = 4;
 
 /// The misspelt keys, the keys in a wrong section, and the values that cannot be used.
 #[must_use]
@@ -66,20 +68,55 @@ pub fn of_selector(selector: &Selector, specs: &[&NodeSpec]) -> Vec<String> {
 }
 
 /// Refuses the selector of an operation if a condition that should spare some nodes spares none,
-/// because it only resembles a key or a value of `extra` that is in use.
+/// because it only resembles a key or a value that is in use. `used` gives the nodes' values for a key.
 ///
 /// # Errors
 /// [`Invalid`] with the key or value that was probably meant.
-pub fn check_selector(selector: &Selector, specs: &[&NodeSpec]) -> Result<(), Invalid> {
+pub fn check_selector(
+    selector: &Selector,
+    specs: &[&NodeSpec],
+    used: impl Fn(&NodeKey) -> BTreeSet<String>,
+) -> Result<(), Invalid> {
     let mistake = |it: &Requirement| match unknown_key(&it.key, specs) {
         Some((message, is_near_miss)) => is_near_miss.then_some(message),
-        None => value_in_other_case(it, specs),
+        None => mistyped_value(it, &used(&it.key)),
     };
-    let found = selector.requirements.iter().filter(|it| it.is_negated).find_map(mistake);
-    found.map_or(Ok(()), |message| {
+    let mut negated =
+        selector.requirements.iter().filter(|it| it.is_negated && is_free_text(&it.key));
+    negated.find_map(mistake).map_or(Ok(()), |message| {
         let reason = format!("would spare no node: {message} Correct that condition, or remove it");
         Err(Invalid::new("selector", &selector.to_string(), reason))
     })
+}
+
+/// False for the keys whose values the parser checks.
+const fn is_free_text(key: &NodeKey) -> bool {
+    use Field::{
+        Conductor, ConductorGroup, Driver, Lessee, Name, Owner, ResourceClass, Shard, Trait,
+    };
+    matches!(
+        key,
+        NodeKey::Extra(_)
+            | NodeKey::Field(
+                Conductor
+                    | ConductorGroup
+                    | Driver
+                    | Lessee
+                    | Name
+                    | Owner
+                    | ResourceClass
+                    | Shard
+                    | Trait
+            )
+    )
+}
+
+/// Names such as `wave1` and `wave2` resemble each other by design.
+fn differ_in_numbers(one: &str, other: &str) -> bool {
+    let is = |is_digit: bool, text: &str| -> String {
+        text.chars().filter(|it| it.is_ascii_digit() == is_digit).collect()
+    };
+    is(false, one) == is(false, other) && is(true, one) != is(true, other)
 }
 
 /// The message for a key of `extra` that no node has, and whether it resembles one that is in use.
@@ -102,21 +139,35 @@ fn unknown_key(key: &NodeKey, specs: &[&NodeSpec]) -> Option<(String, bool)> {
         of(it).min(of(inner))
     };
     let edits_max = if path.len() < LONG_KEY { 1 } else { 2 };
-    let similar = known.into_iter().filter(|it| it != path && edits(it) <= edits_max);
+    let similar = known
+        .into_iter()
+        .filter(|it| it != path && edits(it) <= edits_max && !differ_in_numbers(it, path));
     let advice = similar.min_by_key(|it| edits(it)).map(|it| format!("; did you mean extra.{it}?"));
     let is_near_miss = advice.is_some();
     Some((format!("no node has the key {key}{}", advice.unwrap_or_default()), is_near_miss))
 }
 
-/// Values such as `r1` and `r2` resemble each other by design, so only their case counts.
-fn value_in_other_case(requirement: &Requirement, specs: &[&NodeSpec]) -> Option<String> {
+/// The message for a value that no node has, if it is a pattern or resembles one that is `used`.
+fn mistyped_value(requirement: &Requirement, used: &BTreeSet<String>) -> Option<String> {
     let key = &requirement.key;
-    let used: BTreeSet<_> =
-        specs.iter().flat_map(|spec| values_of(key, &spec.extra, |_| Vec::new())).collect();
-    requirement.values.iter().filter(|it| !used.contains(it.as_str())).find_map(|value| {
-        let meant = used.iter().find(|it| it.eq_ignore_ascii_case(value))?;
+    requirement.values.iter().filter(|it| !used.contains(*it)).find_map(|value| {
+        if value.contains(['*', '?']) {
+            return Some(format!("no node has {key}={value}, and selectors have no wildcards."));
+        }
+        let meant = used.iter().find(|it| is_typo_of(&value.to_lowercase(), &it.to_lowercase()))?;
         Some(format!("no node has {key}={value}; did you mean {meant}?"))
     })
+}
+
+/// Whether they are equal, or one lacks a letter or has two swapped. Another letter in the same place
+/// is no typing error, because values such as `team-a` and `team-b` are common.
+fn is_typo_of(given: &str, meant: &str) -> bool {
+    let is_replacement = strsim::hamming(given, meant) == Ok(1);
+    given == meant
+        || (given.len().max(meant.len()) >= LONG_VALUE
+            && strsim::osa_distance(given, meant) == 1
+            && !is_replacement
+            && !differ_in_numbers(given, meant))
 }
 
 #[cfg(test)]
@@ -204,21 +255,52 @@ mod tests {
 
     #[test]
     fn check_selector_refuses_only_a_negated_near_miss() {
-        let specs =
-            [&spec("extra", "rack", json!("r1")), &spec("extra", "labels", json!({"zone": "a"}))];
+        let specs = [
+            &spec("extra", "rack", json!("r1")),
+            &spec("extra", "labels", json!({"zone": "a"})),
+            &spec("extra", "wave1", json!("done")),
+        ];
+        let used = |_: &NodeKey| {
+            ["r1", "prod", "team-a", "node10", "CUSTOM_PROD"].map(String::from).into()
+        };
         for (text, is_refused) in [
             ("extra.rak!=r1", true),
             ("!extra.Rack", true),
             ("extra.racks notin (r1,r2)", true),
             ("extra.zone!=a", true),
             ("extra.rack!=R1", true),
+            ("extra.rack!=prd", true),
+            ("resource_class!=Prod", true),
+            ("owner notin (r1,Team-A)", true),
+            ("trait!=CUSTOM_PRDO", true),
+            ("name!=\"node*\"", true),
             ("extra.rak=r1", false),
+            ("resource_class=Prod", false),
             ("extra.keep!=true", false),
             ("extra.rack!=r2", false),
+            ("!extra.wave2", false),
+            ("owner!=team-b", false),
+            ("name notin (node1,node01,node100)", false),
+            ("state!=active", false),
+        ] {
+            let checked = check_selector(&text.parse().unwrap(), &specs, used);
+            assert_eq!(checked.is_err(), is_refused, "{text}: {checked:?}");
+        }
+    }
+
+    #[test]
+    fn only_true_and_any_ask_for_protected_nodes() {
+        for (text, expected) in [
+            ("protected", true),
+            ("protected=any", true),
+            ("protected!=false", true),
+            ("protected=false", false),
+            ("!protected", false),
+            ("state=active", false),
         ] {
             assert_eq!(
-                check_selector(&text.parse().unwrap(), &specs).is_err(),
-                is_refused,
+                text.parse::<Selector>().unwrap().asks_for(Field::Protected),
+                expected,
                 "{text}"
             );
         }

@@ -1,6 +1,7 @@
 //! Read-only queries on a state. Imports the model and the state machine.
 
 pub mod access;
+mod added_disks;
 pub mod boot_mode;
 pub mod comparison;
 pub mod disks;

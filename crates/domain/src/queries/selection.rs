@@ -74,9 +74,11 @@ impl Impact {
     pub fn skips_allocated(self, selector: Option<&Selector>) -> bool {
         let mentions = |field| selector.is_some_and(|it| it.mentions(field));
         match self {
-            _ if mentions(Field::Allocated) => false,
+            _ if selector.is_some_and(|it| it.asks_for(Field::Allocated)) => false,
             Self::Reads | Self::None => false,
-            Self::Withdraws | Self::Stops => selector.is_none() || mentions(Field::State),
+            Self::Withdraws | Self::Stops => {
+                selector.is_none() || mentions(Field::State) || mentions(Field::Allocated)
+            }
             Self::Deploys => true,
         }
     }
@@ -84,7 +86,7 @@ impl Impact {
     /// The cause for which the action leaves out this one among several nodes.
     #[must_use]
     pub fn skips(self, state: &State, node: &Node, selector: Option<&Selector>) -> Option<Cause> {
-        let includes_protected = selector.is_some_and(|it| it.mentions(Field::Protected));
+        let includes_protected = selector.is_some_and(|it| it.asks_for(Field::Protected));
         let is_allocated = self.skips_allocated(selector) && node.allocation.is_some();
         let set_aside = state.set_aside(node, includes_protected).map(|it| it.0);
         let stops = [Self::Stops, Self::Deploys].contains(&self);

@@ -11,8 +11,8 @@ use crate::model::disks::{Hints, has_operator, selected};
 use crate::model::node::{Disk, DiskHints, Node};
 use crate::model::survey::identity::{id_hint, missing, stable_hints};
 use crate::model::survey::{
-    Fate, Home, Location, Place, RootRequest, RootVolume, Source, Survey, Work, Writer, lasting,
-    plan,
+    Fate, Home, Location, MediumKind, Place, RootRequest, RootVolume, Source, Survey, Work, Writer,
+    lasting, plan,
 };
 use crate::model::{Problem, Reason};
 
@@ -59,7 +59,11 @@ pub fn python_agent_root(state: &State, node: &Node) -> Result<PythonAgentRoot, 
         return Ok(on_system_disk(home, &request.hints, &survey));
     }
     if state.survey(node.id).is_none() && node.disks().is_empty() {
-        return Ok(root);
+        let is_adopted = |it: &Home| it.place == Place::Unknown(Writer::Adoption);
+        let is_open = request.home_to_keep().is_some_and(is_adopted) && request.hints.is_empty();
+        let is_ambiguous =
+            is_open && state.replaces_system(node) && lists_several_disks(state, node);
+        return if is_ambiguous { Err(unknown_system_disk()) } else { Ok(root) };
     }
     let has_lost_home = kept.is_some();
     let hints = DiskHints::parse("root_device", &request.hints)?;
@@ -88,9 +92,7 @@ pub fn python_agent_root(state: &State, node: &Node) -> Result<PythonAgentRoot, 
             && !hints.name_one_disk()
             && survey.disks.len() > 1 =>
         {
-            let message = "ironic-python-agent cannot tell which disk holds the system that this \
-                           rebuild replaces; name it with a root_device hint such as serial";
-            return Err(Problem::new(Reason::AmbiguousRootDevice, message));
+            return Err(unknown_system_disk());
         }
         None => {
             // Without an id, its size at least keeps the rebuild off a data disk.
@@ -99,6 +101,18 @@ pub fn python_agent_root(state: &State, node: &Node) -> Result<PythonAgentRoot, 
         }
     }
     Ok(root)
+}
+
+fn unknown_system_disk() -> Problem {
+    let message = "ironic-python-agent cannot tell which disk holds the system that this rebuild \
+                   replaces; name it with a root_device hint such as serial";
+    Problem::new(Reason::AmbiguousRootDevice, message)
+}
+
+/// Whether the BMC has listed more than one medium that an agent sees, when the node was adopted.
+fn lists_several_disks(state: &State, node: &Node) -> bool {
+    let listed = state.storage(node.id).disks.survey.iter().flat_map(|it| &it.listed);
+    listed.filter(|it| it.kind <= MediumKind::DirectDrive).count() > 1
 }
 
 /// The hints for the system's disk, or for its replacement once the agent has missed it.

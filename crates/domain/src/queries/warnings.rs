@@ -27,7 +27,7 @@ pub fn of_order(state: &State, node: &Node, body: &CommandBody) -> Vec<String> {
         let effect =
             if cleans { "cleaning or a deployment erases it" } else { "the inspection stops it" };
         warnings.push(format!(
-            "the machine has a system whose adoption has failed, and {effect}; `node abort` stops \
+            "the machine has a system that is not adopted, and {effect}; `node abort` stops \
              this order, and `node adopt` keeps the system"
         ));
     }

@@ -118,6 +118,10 @@ fn rule_validation_names_the_invalid_field() {
     assert_eq!(refused(vec![]).field, "spec.actions");
     assert_eq!(of(ActionOperation::Set, "driver", json!("fake")), "spec.actions[0].field");
     assert_eq!(of(ActionOperation::Set, "properties.", json!(1)), "spec.actions[0].field");
+    assert_eq!(
+        of(ActionOperation::Set, "properties.skip_block_device", json!([])),
+        "spec.actions[0].field"
+    );
     assert_eq!(of(ActionOperation::Set, "shard", json!(1)), "spec.actions[0].value");
     assert_eq!(of(ActionOperation::Unset, "shard", json!(1)), "spec.actions[0].value");
     assert_eq!(of(ActionOperation::AddTrait, "", json!("no trait")), "spec.actions[0].value");

@@ -41,7 +41,8 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 53] = [
+pub(crate) const SCENARIOS: [Scenario; 54] = [
+    ("declared_systems", crate::orders::declared_systems::scenario),
     ("left_systems", crate::orders::left_systems::scenario),
     ("resealed_requests", crate::orders::config_drives::scenario),
     ("runbook_rollout", crate::runbook_rollouts::scenario),

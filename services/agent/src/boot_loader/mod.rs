@@ -10,7 +10,7 @@ mod rivals;
 mod variables;
 
 pub(crate) use copy::{check_present, check_readable, install};
-pub(crate) use left::ProtectedSystem;
+pub(crate) use rivals::Rivals;
 pub(crate) use variables::Variables;
 
 use bessemer_domain::model::survey::Fate;
@@ -25,7 +25,6 @@ use crate::task::TaskError;
 use crate::{partition, raid};
 use esp::{Esp, Signature};
 use loader::Loader;
-use rivals::Rivals;
 
 const COPY_BYTES: u64 = 1 << 20;
 

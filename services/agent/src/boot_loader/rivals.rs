@@ -2,13 +2,19 @@
 
 use std::path::Path;
 
+use bessemer_domain::Reason;
+use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{BootMode, Disk};
-use bessemer_domain::model::survey::{Location, Survey, SurveyedDisk};
+use bessemer_domain::model::survey::{Fate, Location, Survey, SurveyedDisk};
+use bessemer_image::partition::Table;
 
 use super::esp::{self, Signature};
 use crate::disk::OpenDisk;
+use crate::machine::Machine;
+use crate::survey::Planned;
 
 /// A disk other than the written one.
+#[derive(Debug)]
 struct Rival {
     surveyed: SurveyedDisk,
     /// `None` if its table cannot be read.
@@ -17,10 +23,53 @@ struct Rival {
     is_replaced: bool,
 }
 
+impl Rival {
+    /// Firmware sees the members of an array, and the BMC's media are ejected before the boot.
+    fn is_visible(&self) -> bool {
+        self.surveyed.members.is_empty() && self.surveyed.location == Location::Local
+    }
+
+    fn has_any(&self, signatures: &[Signature]) -> bool {
+        self.signatures.iter().flatten().any(|it| *it != [0; 16] && signatures.contains(it))
+    }
+}
+
 /// The machine's disks other than the written one and its members.
-pub(super) struct Rivals(Vec<Rival>);
+#[derive(Debug, Default)]
+pub(crate) struct Rivals(Vec<Rival>);
 
 impl Rivals {
+    /// The partitioned disks that will keep their tables when a system is written to the disk named
+    /// `written`. With `erases_first`, an erasure of all disks comes before that.
+    pub(crate) fn remaining(machine: &Machine, written: &str, erases_first: bool) -> Self {
+        let Planned { survey, plan } = machine.plan_erasure();
+        let mut rivals = Self::of(&survey, written, &[]);
+        let erased = survey.disks.iter().zip(plan.fates).filter(|it| it.1.fate == Fate::Erased);
+        erased.filter(|_| erases_first).for_each(|it| rivals.forget(&it.0.disk));
+        if let Some((left, Fate::AtRisk)) = machine.left_disk(written) {
+            rivals.forget(&left);
+        }
+        rivals.0.retain(|it| it.is_visible() && it.signatures.iter().any(|it| !it.is_empty()));
+        rivals
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Refuses an image with this table if one of the disks has the ids of its partitions.
+    pub(crate) fn check_ids(&self, table: Option<&Table>) -> Result<(), Problem> {
+        let signatures = esp::signatures_in(table);
+        let Some(copy) = self.0.iter().find(|it| it.has_any(&signatures)) else { return Ok(()) };
+        let message = format!(
+            "disk {} has the same partition ids as the image, so the machine could boot or mount \
+             either; nothing was written. Remove that disk, erase its partition table, or use \
+             another image. A cleaning erases it, unless it is protected",
+            copy.surveyed.disk
+        );
+        Err(Problem::new(Reason::AmbiguousRootDevice, message))
+    }
+
     /// `replaced` are indexes in the survey.
     pub(super) fn of(survey: &Survey, written: &str, replaced: &[usize]) -> Self {
         let own = survey.disks.iter().find(|it| it.disk.name == written);
@@ -69,11 +118,11 @@ impl Rivals {
     /// A warning for each disk that the machine may boot. `written` has these `signatures`, and
     /// `mode` is the machine's, if that is known.
     pub(super) fn warnings(&self, mode: Option<BootMode>, signatures: &[Signature]) -> Vec<String> {
-        let warning = |Rival { surveyed, signatures: own, .. }: &Rival| {
-            let SurveyedDisk { disk, contents, .. } = surveyed;
+        let warning = |rival: &Rival| {
+            let SurveyedDisk { disk, contents, .. } = &rival.surveyed;
             let contents = contents.as_ref()?;
-            let is_copy = |it: &Signature| *it != [0; 16] && signatures.contains(it);
-            if own.iter().flatten().any(is_copy) {
+            // Only a system that could not be examined before its write gets here.
+            if rival.has_any(signatures) {
                 return Some(format!(
                     "disk {disk} has the same partition ids as the new system, so the machine may \
                      boot it or mount it instead; erase that disk's partition table"
@@ -94,11 +143,6 @@ impl Rivals {
                 }),
             }
         };
-        // Firmware sees the members of an array, and the BMC's media are ejected before the boot.
-        let visible = self
-            .0
-            .iter()
-            .filter(|it| it.surveyed.members.is_empty() && it.surveyed.location == Location::Local);
-        visible.filter_map(warning).collect()
+        self.0.iter().filter(|it| it.is_visible()).filter_map(warning).collect()
     }
 }

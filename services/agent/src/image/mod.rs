@@ -34,7 +34,7 @@ use bessemer_wire::deployment::partitions_from_proto;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::boot_loader::ProtectedSystem;
+use crate::boot_loader::Rivals;
 use crate::disk::OpenDisk;
 use crate::machine::Machine;
 use crate::memory;
@@ -66,19 +66,17 @@ pub(crate) async fn write(
     stop: &CancellationToken,
 ) -> Result<WriteReport, TaskError> {
     let began = Instant::now();
-    let (root, protected_system) = {
+    let (root, rivals) = {
         let machine = machine.clone();
         let hints = task.root_device.clone();
         blocking(move || {
             let root = machine.root_device(&hints)?;
-            let protected_system = ProtectedSystem::of(&machine, &root.disk.name);
-            Ok((root, protected_system))
+            let rivals = Rivals::remaining(&machine, &root.disk.name, task.erases_first);
+            Ok((root, rivals))
         })
         .await?
     };
-    let target = Arc::new(
-        target_of(&task, OpenDisk::open(&root.path)?)?.checked_as(&task, protected_system),
-    );
+    let target = Arc::new(target_of(&task, OpenDisk::open(&root.path)?)?.checked_as(&task, rivals));
     let report = match task.source {
         Some(Source::Pack(pack)) => {
             let client = HttpClient::new(machine.transport(), meter)?;

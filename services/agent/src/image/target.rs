@@ -13,7 +13,7 @@ use bessemer_runtime::chain;
 use uuid::Uuid;
 
 use super::view::{Gap, ImageView};
-use crate::boot_loader::ProtectedSystem;
+use crate::boot_loader::Rivals;
 use crate::disk::OpenDisk;
 use crate::filesystem;
 use crate::machine::Machine;
@@ -39,7 +39,7 @@ pub(super) struct Target {
     /// The size of the config drive that follows, or 0.
     config_drive_bytes: u64,
     /// The system before, if it stays on a protected disk.
-    protected_system: Option<ProtectedSystem>,
+    rivals: Rivals,
 }
 
 #[derive(Debug)]
@@ -62,18 +62,14 @@ impl Target {
             is_staging: false,
             is_check_only: false,
             config_drive_bytes: 0,
-            protected_system: None,
+            rivals: Rivals::default(),
         }
     }
 
     /// The same target, with the checks and the mode that the task asks for.
-    pub(super) fn checked_as(
-        self,
-        task: &WriteImageTask,
-        protected_system: Option<ProtectedSystem>,
-    ) -> Self {
+    pub(super) fn checked_as(self, task: &WriteImageTask, rivals: Rivals) -> Self {
         Self {
-            protected_system,
+            rivals,
             skips_boot_check: task.skip_boot_check,
             needs_table: task.needs_partition_table,
             is_staging: task.stage,
@@ -117,7 +113,7 @@ impl Target {
             is_staging: false,
             is_check_only: false,
             config_drive_bytes: 0,
-            protected_system: None,
+            rivals: Rivals::default(),
         })
     }
 
@@ -163,7 +159,7 @@ impl Target {
     fn check_table(&self, image: &ImageView) -> Result<(), TaskError> {
         // Reading the table may cost the download of the image's last chunk.
         if self.config_drive_bytes == 0
-            && self.protected_system.is_none()
+            && self.rivals.is_empty()
             && !boot_loader::needs_copies(&self.disk)?
         {
             return Ok(());
@@ -177,7 +173,7 @@ impl Target {
         if let Some(Table::Gpt(gpt)) = &mut table {
             gpt.stretch_to(geometry);
         }
-        self.protected_system.iter().try_for_each(|it| it.check(table.as_ref()))?;
+        self.rivals.check_ids(table.as_ref())?;
         boot_loader::check_for_array(&self.disk, table.as_ref())?;
         if self.config_drive_bytes == 0 {
             return Ok(());

@@ -26,7 +26,8 @@ impl Default for AgentConfig {
 #[derive(Debug, Clone, Copy, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DeployConfig {
-    /// Above 0, automated cleaning overwrites the disks of every node, with this priority.
+    /// Above 0, automated cleaning overwrites the disks of every node, with this priority. With 0,
+    /// it leaves the data even for another tenant. Unless set, it overwrites them between tenants.
     pub erase_devices_priority: Option<u32>,
     /// The priority with which automated cleaning erases metadata; 0 disables that.
     pub erase_devices_metadata_priority: Option<u32>,

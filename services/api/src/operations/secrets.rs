@@ -2,12 +2,16 @@
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{DriveHolder, FieldChange, JsonMap, Node, StoredRequest};
+use bessemer_domain::model::node::{
+    DriveHolder, FieldChange, JsonMap, Node, StoredRequest, read_private_property,
+};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_secrets::{KeyRing, has_unsealed_drive, has_unsealed_request, is_partly_unsealed};
+use bessemer_secrets::{
+    KeyRing, has_unsealed_drive, has_unsealed_request, has_unsealed_text, is_partly_unsealed,
+};
 use bessemer_wire::ApiError;
 use futures::future::join_all;
 
@@ -52,7 +56,12 @@ impl Api {
     ) -> Result<v1::RotateSecretsResponse, ApiError> {
         let state = self.state(Freshness::Latest).await?;
         let mut response = v1::RotateSecretsResponse::default();
-        let has_old_steps = |node: &&Node| !is_sealed(keys, &running_steps(node));
+        let has_old_steps = |node: &&Node| {
+            // The machine is about to fetch its ramdisk from a URL with this secret.
+            let of_ramdisk = state.url_secrets(node.id).of_agent().filter(|_| node.expects_agent());
+            !is_sealed(keys, &running_steps(node))
+                || of_ramdisk.is_some_and(|it| keys.seal_whole(it).as_deref() != Ok(it))
+        };
         response.nodes_with_old_steps.extend(state.nodes().filter(has_old_steps).map(Node::label));
         let mut template_count = 0;
         let [nodes, targets, templates] = rewrites(&state, scope, self.seals_drives());
@@ -177,9 +186,21 @@ fn rewrites(state: &State, scope: Scope, seals_drives: bool) -> [Vec<(String, Co
     let nodes = state.nodes().filter_map(|node| {
         let of_driver = due(&node.spec.driver_info).into_iter();
         let of_instance = due(&node.spec.instance_info).into_iter();
+        let of_properties = node.spec.properties.iter().filter(|(key, value)| {
+            let mut is_due = false;
+            read_private_property(key, value, &mut |kind, text| {
+                is_due |= scope == Scope::All || has_unsealed_text(kind, text);
+            });
+            is_due
+        });
         let changes: Vec<_> = of_driver
             .map(|(key, value)| FieldChange::DriverInfoKey(key, Some(value)))
             .chain(of_instance.map(|(key, value)| FieldChange::InstanceInfoKey(key, Some(value))))
+            .chain(
+                of_properties.map(|(key, value)| {
+                    FieldChange::PropertiesKey(key.clone(), Some(value.clone()))
+                }),
+            )
             .collect();
         let expected_version = Some(node.version);
         (!changes.is_empty()).then(|| {

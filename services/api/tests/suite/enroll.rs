@@ -64,6 +64,37 @@ async fn the_login_and_the_pin_are_replaced_and_other_differences_are_listed() {
 }
 
 #[tokio::test]
+async fn protection_that_the_existing_node_lacks_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let api = Running::start_by(dir.path(), |_| ()).await;
+    api.register_with(&["redfish"]).await;
+    let enroll = async |spec| {
+        let mut request = v1::EnrollMachinesRequest::default();
+        request.machines = vec![v1::CreateNodeRequest {
+            name: "n".into(),
+            spec: Some(spec),
+            ..Default::default()
+        }];
+        api.client.enroll_machines(request).await.unwrap().machines.remove(0).error
+    };
+    let plain = spec("right", "false");
+    assert_eq!(enroll(plain.clone()).await, "");
+    let info = |observes| {
+        json!({"redfish_address": "127.0.0.9", "observe_only": observes}).as_object().map(to_proto)
+    };
+    let properties = json!({"skip_block_devices": [{"serial": "S"}]}).as_object().map(to_proto);
+    for (spec, field) in [
+        (v1::NodeSpec { driver_info: info(true), ..plain.clone() }, "driver_info.observe_only"),
+        (v1::NodeSpec { properties, ..plain.clone() }, "properties.skip_block_devices"),
+        (v1::NodeSpec { automated_clean: Some(false), ..plain.clone() }, "automated_clean"),
+    ] {
+        let error = enroll(spec).await;
+        assert!(error.contains(field) && error.contains("`node set`"), "{error}");
+    }
+    assert_eq!(enroll(v1::NodeSpec { driver_info: info(false), ..plain }).await, "");
+}
+
+#[tokio::test]
 async fn refused_machine_has_the_reason_of_its_error() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::start_by(dir.path(), |_| ()).await;

@@ -108,7 +108,7 @@ async fn order(
         ManagementChange::VirtualMedia(image) => {
             let mut image = image.clone();
             if let Some(url) = &mut image {
-                bessemer_secrets::open_text(gate.cluster.keys.as_ref(), Private::Url, url);
+                gate.cluster.replica.open(Private::Url, url);
             }
             bmc.set_virtual_media(image.as_deref()).await
         }

@@ -37,7 +37,7 @@ impl IntoResponse for Unavailable {
     }
 }
 
-/// A node with the secrets of its URLs.
+/// A node with the secrets of its URLs. Its private texts are opened, as in the replica.
 pub(crate) struct Found {
     pub(crate) node: Node,
     pub(crate) secrets: UrlSecrets,
@@ -108,6 +108,18 @@ impl Directory {
     }
 
     async fn find(
+        &self,
+        locally: impl FnOnce(&State) -> Option<Node>,
+        request: FindNodeRequest,
+    ) -> Result<Option<Found>, Unavailable> {
+        let Some(mut found) = self.find_stored(locally, request).await? else { return Ok(None) };
+        if found.node.has_sealed_texts() {
+            found.node.change_private(&mut |kind, text| drop(self.replica.open(kind, text)));
+        }
+        Ok(Some(Found { secrets: self.replica.opened(found.secrets), ..found }))
+    }
+
+    async fn find_stored(
         &self,
         locally: impl FnOnce(&State) -> Option<Node>,
         request: FindNodeRequest,

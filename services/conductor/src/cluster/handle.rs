@@ -37,8 +37,6 @@ pub(crate) struct Cluster {
     pub(crate) replica: Replica,
     pub(crate) lease: watch::Receiver<OwnLease>,
     pub(crate) proposer: Arc<dyn Proposer>,
-    /// The keys that open the sealed values of the replica.
-    pub(crate) keys: Option<bessemer_secrets::KeyRing>,
 }
 
 impl Cluster {

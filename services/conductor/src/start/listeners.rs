@@ -303,7 +303,7 @@ mod tests {
         let iso = listeners.deploy_iso(None).unwrap();
         let Files { mut listeners, url, ramdisk: served, .. } = listeners.files.unwrap();
         let listener = listeners.remove(0);
-        let replica = Replica::new(watch::channel(State::default()).1);
+        let replica = Replica::new(watch::channel(State::default()).1, None);
         let members = Members::new(&[], &Transport::plain()).unwrap();
         let router = network_boot::router(Directory::new(replica, members), url, served);
         tokio::spawn(async move { axum::serve(listener, router).await });

@@ -227,10 +227,9 @@ fn assemble(
     let (lease_sender, lease) = watch::channel(OwnLease::default());
     let cluster = Cluster {
         own: Arc::new(Identity { id: id.clone(), incarnation: Incarnation::new(Uuid::new_v4()) }),
-        replica: Replica::new(state),
+        replica: Replica::new(state, keys.clone()),
         lease,
         proposer: Arc::new(proposals),
-        keys: keys.clone(),
     };
     let logs = Logs::new(saved_logs, cluster.replica.clone());
     handle.tasks.spawn(logs.clone().maintain(handle.stop.clone()));

@@ -109,6 +109,7 @@ async fn write_task(
     let is_relayed = matches!(source, Source::Pack(_)) && relay::is_enabled(context);
     Ok(WriteImageTask {
         check_only: false,
+        erases_first: false,
         config_drive_bytes: config_drive::size_bytes(context, &node)?,
         relay: is_relayed.then(RelayOrder::default),
         needs_partition_table: !skip_boot_check && matches!(source, Source::Raw(_)),
@@ -125,7 +126,8 @@ async fn write_task(
 pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
     let deployment = deployment_of(context, job)?;
     let task = write_task(context, job, &deployment).await?;
-    let task = WriteImageTask { check_only: true, relay: None, ..task };
+    let erases_first = super::view::erases(&*node_of(context, job)?);
+    let task = WriteImageTask { check_only: true, erases_first, relay: None, ..task };
     let (newest, task) = watch::channel(Task::WriteImage(task));
     tokio::select! {
         checked = agent_task::perform_newest(context, job, false, task) => checked.map(drop),

@@ -42,9 +42,8 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
     {
         // The replica has tried the keys already, so this only finds the message.
         let mut error = None;
-        let keys = context.settings.keys.as_ref();
         Node::clone(&node).change_private(&mut |kind, text| {
-            error = error.take().or_else(|| bessemer_secrets::open_text(keys, kind, text))
+            error = error.take().or_else(|| context.cluster.replica.open(kind, text))
         });
         error.map_or(Ok(()), |it| Err(Failure::new(Reason::SecretNotOpened, it.to_string())))?;
     }
@@ -86,7 +85,12 @@ async fn draw_url_secrets(context: &Context, job: &Job, node: &Node) -> Result<(
     });
     let of_agent = (plan.uses_agent() && !Part::of_agent(node).is_empty()).then_some(None);
     for deployment in deployment.map(|it| Some(it.id)).into_iter().chain(of_agent) {
-        let secret = bessemer_random::hex::<16>();
+        let mut secret = bessemer_random::hex::<16>();
+        if let Some(keys) = &context.settings.keys {
+            secret = keys
+                .seal_whole(&secret)
+                .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))?;
+        }
         observe(context, job, Observation::UrlSecret { deployment, secret }).await?;
     }
     Ok(())

@@ -156,6 +156,7 @@ async fn choose(context: &Context, job: &Job) -> Result<(), Failure> {
     }
     let others: Vec<_> = report.other_config_drives.into_iter().map(disk_from_proto).collect();
     if !others.is_empty() {
+        read(context, job, |state, node| disks::check_config_drives(state, node, &others))??;
         observe(context, job, Observation::OtherConfigDrives(others)).await?;
     }
     // Once the step has started, there is no way back to the system that it replaces.

@@ -40,8 +40,14 @@ pub(super) async fn record(
     if let Some((previewed, planned)) = previewed.zip(planned) {
         previewed.check(&survey, &planned)?;
     }
-    let is_rebuild = read(context, job, State::replaces_system)?;
-    if let Some(rules) = rules.filter(|_| job.step == Step::Deploy && !is_rebuild) {
+    let Some(rules) = rules else { return Ok(()) };
+    if !read(context, job, |state, node| disks::added_disks(state, node, &survey, &rules))?
+        .is_empty()
+    {
+        observe(context, job, Observation::UsedDiskAdded).await?;
+    }
+    if job.step == Step::Deploy && !read(context, job, State::replaces_system)? {
+        read(context, job, |state, node| disks::check_added_disks(state, node, &survey, &rules))??;
         warn_of_uncleaned(context, job, &survey, &rules).await?;
     }
     Ok(())

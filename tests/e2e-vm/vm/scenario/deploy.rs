@@ -117,6 +117,7 @@ pub(super) async fn manageable(
         name: name.clone(),
         spec: Some(spec),
         port_addresses: vec![machine.mac_address.clone()],
+        has_system: false,
     };
     site.cluster.client.create_node(request).await?;
     site.cluster.client.manage_node(verb(name)).await?;

@@ -1,9 +1,11 @@
 //! Orders for a machine whose disks are no longer as recorded.
 
 use std::fs;
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
 use bessemer_testkit::redfish::SYSTEM;
+use bessemer_testkit::with_partition_table;
 
 use crate::images::{IMAGE_BYTES, assert_disk_holds_image, placed};
 use crate::redfish_site::{Site, mac_address};
@@ -119,4 +121,61 @@ async fn disk_that_appears_after_the_cleaning_is_named_in_a_warning() {
     let output = site.succeeds(&format!("{order} --wait")).await;
     assert!(output.contains("did not erase") && output.contains("serial LATE"), "{output}");
     assert!(has_data(&late));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn used_disk_that_appears_after_the_cleaning_reaches_no_lessee() {
+    const SECRET: &[u8] = b"another tenant's database";
+    const OFFSET: u64 = 20 << 20;
+    let site = Site::start(1).await;
+    let small = |name, serial| {
+        let path = plug(&site, name, serial);
+        let disk = fs::File::options().read(true).write(true).open(path).unwrap();
+        disk.set_len(2 * IMAGE_BYTES).unwrap();
+        disk
+    };
+    small("a", "SYSTEM");
+    site.enroll(0, "n", &format!("--port {} --lessee red", mac_address(0))).await;
+    site.succeeds("node provide n --wait").await;
+    let late = small("b", "LATE");
+    late.write_all_at(&with_partition_table(vec![0; 1 << 20]), 0).unwrap();
+    late.write_all_at(SECRET, OFFSET).unwrap();
+    let has_secret = || {
+        let mut found = [0; SECRET.len()];
+        late.read_exact_at(&mut found, OFFSET).unwrap();
+        found == SECRET
+    };
+
+    let image = placed(&site.cluster);
+    let order = format!(
+        "node deploy n --image file://{} --root-device serial=SYSTEM --wait",
+        image.display()
+    );
+    site.fails(&order, &["DISKS_CHANGED", "serial LATE", "undeploy"]).await;
+    site.fails(&order, &["DISKS_CHANGED"]).await;
+    assert!(has_secret());
+    site.succeeds("node undeploy n --wait").await;
+    site.succeeds(&order).await;
+    assert!(!has_secret());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spare_from_another_machine_stops_a_rebuild_before_it_can_pass_for_the_system() {
+    let (site, data) = deployed(2 * IMAGE_BYTES).await;
+    site.succeeds("node rebuild n --meta-data hostname=other --wait").await;
+    fs::copy(site.file(0, "a.img"), &data).unwrap();
+    let system = fs::read(site.file(0, "a.img")).unwrap();
+    site.fails("node rebuild n --wait", &["serial DATA", "old config drive", "node abort n"]).await;
+    site.succeeds("node abort n --wait").await;
+
+    site.succeeds(r#"node set n --property skip_block_devices=[{"serial":"DATA"}]"#).await;
+    site.fails("node rebuild n --wait", &["serial DATA", "same partition ids", "node abort n"])
+        .await;
+    site.succeeds("node abort n --wait").await;
+    assert!([&site.file(0, "a.img"), &data].iter().all(|it| fs::read(it).unwrap() == system));
+
+    // Another image has other ids, and the protection accepts the config drive.
+    let image = placed(&site.cluster);
+    site.succeeds(&format!("node rebuild n --image file://{} --wait", image.display())).await;
+    assert!(fs::read(data).unwrap() == system);
 }

@@ -116,6 +116,7 @@ async fn enrol(cluster: &Cluster, id: String, bmc_port: u16) -> Node {
         name: NAME.to_owned(),
         spec: Some(spec),
         port_addresses: vec![ADDRESS.to_owned()],
+        has_system: false,
     };
     let node = cluster.client.create_node(request).await.unwrap();
     cluster.client.manage_node(verb(NAME)).await.unwrap();

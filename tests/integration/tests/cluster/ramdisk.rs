@@ -5,6 +5,7 @@ use std::process::Command;
 
 use bessemer_proto::v1::{ConfigDrive, DeploymentSpec, Node};
 use bessemer_testkit::{Cluster, Options, prost_struct, verb};
+use serde_json::Value;
 
 use crate::images::deployment;
 use crate::refusal::assert_refused;
@@ -119,6 +120,27 @@ async fn attaches_config_drive_beside_iso_and_serves_ranges() {
     let other = url.replace(".img", "0.img");
     let status = Command::new("curl").args(["-sSf", &other]).output().unwrap().status;
     assert!(!status.success());
+
+    // The URL leads to the user data, so the history must not reveal it, and a new key must not change it.
+    let secrets = async || {
+        let events = cluster.events(NAME).await.unwrap().into_iter();
+        let records = events.map(|it| serde_json::from_slice::<Value>(&it.record).unwrap());
+        let data = records.map(|it| it["event"]["data"].clone());
+        let secret = |it: Value| {
+            Some(it["secret"].as_str().or_else(|| it["request"]["url_secret"].as_str())?.to_owned())
+        };
+        data.filter_map(secret).collect::<Vec<_>>()
+    };
+    let file = cluster.home().join("secret-keys");
+    let new = cluster.bessemer(&[1], &["secrets", "key"]).unwrap().stdout;
+    std::fs::write(&file, [new.clone(), std::fs::read(&file).unwrap()].concat()).unwrap();
+    assert!(cluster.bessemer(&[1], &["secrets", "rotate"]).unwrap().status.success());
+    std::fs::write(&file, &new).unwrap();
+    let [first, second] = <[String; 2]>::try_from(secrets().await).unwrap();
+    let name = String::from_utf8(new).unwrap().split(' ').next().unwrap().to_owned();
+    assert!(first.starts_with("sealed:v1:"), "{first}");
+    assert!(second.starts_with(&format!("sealed:v1:{name}:")), "{second}");
+    assert_eq!(get(&[]), whole);
 
     cluster.client.undeploy_node(verb(NAME)).await.unwrap();
     cluster.until_state(NAME, "available").await.unwrap();

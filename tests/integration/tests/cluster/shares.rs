@@ -2,6 +2,8 @@
 
 use bessemer_testkit::{Cluster, Options, free_port};
 
+use crate::redfish_site::{Site, mac_address};
+
 #[tokio::test(flavor = "multi_thread")]
 async fn conductor_answers_the_boot_script_of_a_node_outside_its_share() {
     let address = format!("127.0.0.1:{}", free_port());
@@ -36,4 +38,27 @@ async fn conductor_answers_the_boot_script_of_a_node_outside_its_share() {
         waiting.contains("no member of the cluster responds") && !waiting.contains("sanboot"),
         "{waiting}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conductor_opens_the_sealed_urls_of_a_node_outside_its_share() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let site =
+        Site::with_config(1, format!("[http]\ninsecure = true\nlisten = \"{address}\"\n")).await;
+    let mac = mac_address(0);
+    site.enroll(0, "n", &format!("--port {mac} --boot-interface ipxe --automated-clean false"))
+        .await;
+    let kernel = "http://images.example/kernel?signature=pl4nt3d";
+    let sources = format!(
+        "--deploy-interface ramdisk --kernel {kernel} --ramdisk http://images.example/ramdisk"
+    );
+    site.succeeds(&format!("node deploy n --provide {sources} --wait")).await;
+    let url = format!("http://{address}/v1/boot.ipxe?mac={mac}");
+    let script = async || reqwest::get(&url).await.unwrap().text().await.unwrap();
+    let own = script().await;
+    assert!(own.contains(kernel), "{own}");
+
+    site.succeeds("conductor drain c0 --force").await;
+    site.until("n", |it| it.conductor.is_empty()).await;
+    assert_eq!(script().await, own);
 }

@@ -12,14 +12,25 @@ use super::{Command, Dev, LIMIT, binary, said};
 /// Runs a command at a terminal, and answers its question after `meanwhile`. Returns the exit code
 /// and all that the terminal has shown.
 async fn at_terminal(dev: &Dev, line: &str, meanwhile: &str, answer: &str) -> (i32, String) {
+    let program = binary("bessemer");
+    let words = Vec::from_iter([program.to_str().unwrap()].into_iter().chain(line.split(' ')));
+    program_at_terminal(dev, &words, meanwhile, answer).await
+}
+
+async fn program_at_terminal(
+    dev: &Dev,
+    words: &[&str],
+    meanwhile: &str,
+    answer: &str,
+) -> (i32, String) {
     let keyboard = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
     unlockpt(&keyboard).unwrap();
     let name = ptsname(&keyboard, Vec::new()).unwrap();
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let side = || File::from(rustix::fs::open(&*name, flags, Mode::empty()).unwrap());
-    let mut child = Command::new(binary("bessemer"))
+    let mut child = Command::new(words[0])
         .envs([("BESSEMER_API", dev.api.as_str()), ("BESSEMER_CONFIRM", "true")])
-        .args(line.split(' '))
+        .args(&words[1..])
         .stdin(side())
         .stdout(side())
         .stderr(side())
@@ -129,5 +140,42 @@ async fn apply_names_a_misspelt_protection_before_it_asks() {
         at_terminal(&dev, &format!("apply -f {}", manifest.display()), "", "n").await;
     let (before, _) = shown.split_once("[y/N]").expect(&shown);
     assert!(code == 2 && before.contains("skip_block_devices instead"), "{shown}");
+    dev.interrupt().await;
+}
+
+#[tokio::test]
+async fn pipe_before_or_after_the_command_does_not_skip_the_question() {
+    let (dev, _data, _) = with_machines().await;
+    let bessemer = binary("bessemer");
+    let provide = format!("{} node provide", bessemer.display());
+    for line in
+        [format!("{provide} machine-1 2>&1 | cat"), format!("echo machine-1 | xargs {provide}")]
+    {
+        let (_, shown) =
+            program_at_terminal(&dev, &["setsid", "--ctty", "--wait", "sh", "-c", &line], "", "n")
+                .await;
+        assert!(
+            shown.contains("1 node (machine-1)? [y/N]") && shown.contains("not confirmed"),
+            "{line}: {shown}"
+        );
+    }
+    assert_eq!(states(&dev).await, ["manageable"; 2]);
+    dev.interrupt().await;
+}
+
+#[tokio::test]
+async fn dry_run_is_refused_where_the_run_is() {
+    let (dev, _data, image) = with_machines().await;
+    dev.json(&format!("node deploy machine-1 --image {image} --provide --wait")).await;
+    for line in [
+        "node delete machine-1".to_owned(),
+        "node set machine-1 --property skip_block_device=[]".to_owned(),
+        format!("rollout apply --select state=active --image {image}"),
+    ] {
+        for line in [format!("{line} --dry-run"), line] {
+            let output = dev.bessemer(&line).await;
+            assert_eq!(output.status.code(), Some(2), "{line}: {output:?}");
+        }
+    }
     dev.interrupt().await;
 }

@@ -89,6 +89,7 @@ impl Run<'_> {
             id,
             name: text(&item, "name"),
             spec: Some(spec),
+            has_system: item["provision_state"] == "active",
             ..Default::default()
         })
     }

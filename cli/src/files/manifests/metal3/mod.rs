@@ -382,15 +382,16 @@ fn claim(manifest: &Manifest, spec: MachineSpec, secrets: &Secrets) -> Result<Cl
 }
 
 fn cleaned(manifest: &Manifest, mode: &str) -> Result<Option<bool>, Failure> {
+    is_cleaned(mode).map_err(|reason| manifest.refused(&reason))
+}
+
+/// The value of `automated_clean` for an `automatedCleaningMode`.
+pub(crate) fn is_cleaned(mode: &str) -> Result<Option<bool>, String> {
     match mode {
         "" => Ok(None),
         "metadata" => Ok(Some(true)),
         "disabled" => Ok(Some(false)),
-        other => {
-            let reason =
-                format!("automatedCleaningMode `{other}` is neither metadata nor disabled");
-            Err(manifest.refused(&reason))
-        }
+        other => Err(format!("automatedCleaningMode `{other}` is neither metadata nor disabled")),
     }
 }
 

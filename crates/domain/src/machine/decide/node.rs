@@ -35,6 +35,7 @@ pub(super) fn create(
         Subject::Node(id),
         Event::NodeCreated { name: name.cloned(), spec: Arc::new(spec.clone()) },
     )];
+    events.extend(terms.has_system.then_some((Subject::Node(id), Event::SystemDeclared {})));
     let blank = state.enrolled(id, None, Arc::default());
     events.extend(
         owners_ramdisk::record(state, &blank, spec, terms).map(|it| (Subject::Node(id), it)),

@@ -11,6 +11,7 @@ use crate::model::node::{Disk, Likeness, Node, StepStatus, SystemIdentity, liken
 use crate::model::observation::Observation;
 use crate::model::survey::identity::{Recognized, recognize};
 use crate::model::survey::{Assignment, Survey};
+use crate::model::tenure::{Item, Tenure};
 use crate::model::{Rejection, Topic};
 
 pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> Decision {
@@ -36,10 +37,10 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
         Observation::OtherConfigDrives(disks) => {
             events.extend(warn(Topic::ConfigDrive, other_config_drives(disks)));
         }
+        Observation::UsedDiskAdded => events.extend(data_of_site(state, node)),
         Observation::SourceChecksum(checksum) => {
-            if state.source_checksum(node.id).is_none() {
-                events.push(Event::SourceResolved { checksum: checksum.clone() });
-            }
+            let is_new = state.source_checksum(node.id).is_none();
+            events.extend(is_new.then(|| Event::SourceResolved { checksum: checksum.clone() }));
         }
         Observation::StepNote { plan, index, note } => {
             let is_current =
@@ -101,6 +102,12 @@ fn warning(state: &State, node: &Node, topic: Topic, message: Option<String>) ->
     is_new.then_some(Event::WarningChanged { topic, message })
 }
 
+/// Like the data on the disks of a new node, that of an added disk is the site's.
+fn data_of_site(state: &State, node: &Node) -> Option<Event> {
+    let is_new = state.label(node, &Item::Data).iter().all(|it| *it != Tenure::SITE);
+    is_new.then(|| Event::NodeLabelled { items: vec![Item::Data], tenure: Some(Tenure::SITE) })
+}
+
 fn other_config_drives(disks: &[Disk]) -> Option<String> {
     let names = disks.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let message = format!(
@@ -118,7 +125,7 @@ fn url_secret(
 ) -> Option<Event> {
     let held = node.deployment.as_ref().map(|it| it.id);
     deployment
-        .is_none_or(|id| held == Some(id) && !state.url_secrets(node.id).has(id))
+        .is_none_or(|id| held == Some(id) && state.url_secrets(node.id).of_deployment(id).is_none())
         .then(|| Event::UrlSecretChosen { deployment, secret: secret.to_owned() })
 }
 

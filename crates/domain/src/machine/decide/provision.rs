@@ -487,19 +487,8 @@ pub(crate) fn deployment_for(
     let has_no_hints = spec.root_device.is_empty();
     let spec = state.with_hints(node, spec)?;
     node.check_deployment(&spec).map_err(|invalid| invalid.under("deployment"))?;
-    let deployment = Deployment {
-        id,
-        hinted_by_node: has_no_hints && !spec.root_device.is_empty(),
-        spec,
-        requested_at: state.now(),
-        image: None,
-        write: None,
-        container: None,
-        install: None,
-        ks_template: None,
-        installer: None,
-        addresses: None,
-    };
+    let hinted_by_node = has_no_hints && !spec.root_device.is_empty();
+    let deployment = Deployment { hinted_by_node, ..Deployment::new(id, spec, state.now()) };
     Ok(Box::new(deployment))
 }
 

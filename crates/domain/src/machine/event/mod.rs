@@ -613,6 +613,9 @@ pub enum Event {
         /// Whether the ISO that the machine boots has the token.
         is_required: bool,
     },
+    /// The machine of the new node runs a system that is yet to be adopted.
+    #[serde(rename = "node.system_declared")]
+    SystemDeclared {},
     /// An agent has found the disk of the adopted system.
     #[serde(rename = "node.system_disk_found")]
     SystemDiskFound {

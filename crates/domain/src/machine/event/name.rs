@@ -108,6 +108,7 @@ names! {
     HoldReleased => "node.hold_released",
     RolloutNodeSkipped => "rollout.node_skipped",
     BootTokenRuleChanged => "node.boot_token_rule_changed",
+    SystemDeclared => "node.system_declared",
     SystemDiskFound => "node.system_disk_found",
     RootDiskChosen => "node.root_disk_chosen",
     RootVolumeChanged => "node.root_volume_changed",

@@ -83,8 +83,11 @@ impl Parts {
     }
 
     pub(super) fn set_request(&mut self, node: &mut Node, slot: DriveSlot, request: StoredRequest) {
-        if let Some(deployment) = self.deployment_mut(node, slot) {
-            (deployment.spec, deployment.ks_template) = (request.spec, request.ks_template);
+        let Some(deployment) = self.deployment_mut(node, slot) else { return };
+        (deployment.spec, deployment.ks_template) = (request.spec, request.ks_template);
+        let id = deployment.id;
+        if let Some(secret) = request.url_secret {
+            self.storage.deployment.url_secrets.replace(id, secret);
         }
     }
 

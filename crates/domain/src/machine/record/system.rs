@@ -3,6 +3,7 @@
 //! | from | event | to |
 //! |---|---|---|
 //! | any | a deployment succeeds, or an adoption starts | `Running` |
+//! | `Empty` | the node is created with a system | `Running` |
 //! | `Running` | a step acts on the machine | `Stopped` |
 //! | `Stopped` | `abort` gives the node its deployment back | `Returning` |
 //! | `Stopped`, `Returning` | the system is booted | `Running` |
@@ -18,9 +19,10 @@ use super::deployment::DeploymentParts;
 use super::disks::Disks;
 use super::{BootSettings, Hold, NodeChange};
 use crate::machine::Event;
+use crate::model::disks::Hints;
 use crate::model::node::{
-    DeployInterface, Deployment, Disk, ImageChecksum, Node, PlanKind, ProvisionState, Step,
-    StepResult, Trigger,
+    DeployInterface, Deployment, DeploymentSpec, Disk, ImageChecksum, Node, PlanKind,
+    ProvisionState, Step, StepResult, Trigger,
 };
 use crate::model::survey::{Home, Place, Source, Writer};
 
@@ -60,7 +62,8 @@ pub(crate) enum Origin {
     Own,
     /// The one that an order is replacing or removing, with the digest from its checksum file.
     Previous(Box<Deployment>, Option<ImageChecksum>),
-    /// That of a failed adoption, after `manage` has removed it from the node.
+    /// That of a failed adoption, after `manage` has removed it from the node, or of one that the
+    /// node's creator has announced.
     Abandoned(Box<Deployment>),
 }
 
@@ -199,6 +202,16 @@ impl System {
             (Event::ProvisionStateChanged { to: ProvisionState::Adopting, .. }, _) => {
                 let hints = node.deployment.as_ref()?.spec.root_device.clone();
                 running(Writer::Adoption, Some(Home::new(Place::Unknown(Writer::Adoption), hints)))
+            }
+            (Event::SystemDeclared {}, _) => {
+                let unknown =
+                    Deployment::new(change.record.command_id, DeploymentSpec::noop(), change.at());
+                Self::Running(Installed {
+                    deployment: Origin::Abandoned(Box::new(unknown)),
+                    home: Some(Home::new(Place::Unknown(Writer::Adoption), Hints::new())),
+                    writer: Writer::Adoption,
+                    boot_settings: None,
+                })
             }
             _ if change.completes_deployment(node) => {
                 running(writer_of(node.deployment.as_ref()?, disks), home())

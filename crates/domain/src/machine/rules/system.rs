@@ -42,7 +42,7 @@ impl State {
         let is_unrecorded =
             node.deployment.is_none() || node.provision.state == ProvisionState::AdoptFailed;
         (is_unrecorded && self.system(node).is_some())
-            .then_some((Cause::SystemNotAdopted, "has a system whose adoption has failed"))
+            .then_some((Cause::SystemNotAdopted, "has a system that is not adopted"))
     }
 
     /// Whether `abort` returns the node to `active`, with the deployment that it had there.

@@ -15,13 +15,21 @@ impl State {
         Some(match holder {
             DriveHolder::Node(id, slot) => {
                 let deployment = self.parts(id).deployment(self.node(id)?, slot)?;
-                let ks_template = deployment.ks_template.clone();
-                StoredRequest { spec: deployment.spec.clone(), ks_template, health_url: None }
+                StoredRequest {
+                    spec: deployment.spec.clone(),
+                    ks_template: deployment.ks_template.clone(),
+                    health_url: None,
+                    url_secret: self.url_secrets(id).of_deployment(deployment.id).cloned(),
+                }
             }
             DriveHolder::Rollout(id) => {
                 let spec = &self.rollout(id)?.spec;
-                let health_url = spec.health_url().cloned();
-                StoredRequest { spec: spec.deployment.clone(), ks_template: None, health_url }
+                StoredRequest {
+                    spec: spec.deployment.clone(),
+                    ks_template: None,
+                    health_url: spec.health_url().cloned(),
+                    url_secret: None,
+                }
             }
         })
     }

@@ -126,6 +126,15 @@ impl Action {
             && let Some((_, change)) = OBJECTS.iter().find(|(name, _)| *name == object)
             && !key.is_empty()
         {
+            if let Some(miss) =
+                crate::model::node::near_miss(object, key).filter(|_| value.is_some())
+            {
+                return Err(Invalid {
+                    field: "field".to_owned(),
+                    value: self.field.clone(),
+                    ..miss
+                });
+            }
             return Ok(change(key.to_owned(), value));
         }
         let Some((_, change)) = TEXTS.iter().find(|(name, _)| *name == self.field) else {

@@ -50,7 +50,44 @@ pub struct Deployment {
     pub addresses: Option<Vec<std::net::IpAddr>>,
 }
 
+impl DeploymentSpec {
+    /// The request that installs and describes nothing.
+    pub(crate) fn noop() -> Self {
+        Self {
+            image: None,
+            deploy_interface: DeployInterface::Noop,
+            image_download_source: ImageDownloadSource::default(),
+            config_drive: None,
+            root_device: BTreeMap::new(),
+            partitions: None,
+            deploy_steps: Vec::new(),
+            boot_iso: None,
+            bootc: None,
+            network_boot: None,
+            installation: None,
+            boot_timeout_seconds: None,
+        }
+    }
+}
+
 impl Deployment {
+    /// A request for which no step has run.
+    pub(crate) const fn new(id: CommandId, spec: DeploymentSpec, requested_at: Timestamp) -> Self {
+        Self {
+            id,
+            spec,
+            hinted_by_node: false,
+            requested_at,
+            image: None,
+            write: None,
+            container: None,
+            install: None,
+            ks_template: None,
+            installer: None,
+            addresses: None,
+        }
+    }
+
     /// The request without the hints inherited from the node, so that repeating it uses the node's
     /// hints at that time.
     #[must_use]

@@ -39,6 +39,9 @@ pub struct StoredRequest {
     /// The URL of a rollout's health check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_url: Option<String>,
+    /// The secret of the URLs from which the machine fetches the deployment's files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url_secret: Option<String>,
 }
 
 impl StoredRequest {
@@ -47,6 +50,7 @@ impl StoredRequest {
         self.spec.change_private(change);
         self.ks_template.iter_mut().for_each(|it| change(Private::Kickstart, it));
         self.health_url.iter_mut().for_each(|it| change(Private::Url, it));
+        self.url_secret.iter_mut().for_each(|it| change(Private::Whole, it));
     }
 }
 

@@ -108,8 +108,9 @@ pub use plan::{
 pub(crate) use power::POWER_CHANGE_LIMIT;
 pub use power::{BootOnce, Power, PowerCause, PowerRequest, PowerState, PowerTarget};
 pub use private_texts::{
-    ChangeText, ReadText, change_private_map, change_private_value, kickstart_facts,
-    read_private_map, read_private_value,
+    ChangeText, INJECTED_FILES, ReadText, change_private_map, change_private_property,
+    change_private_value, kickstart_facts, read_private_map, read_private_property,
+    read_private_value,
 };
 pub use provision_state::{ProvisionState, TRANSITIONS, Transition, Trigger, Verb};
 pub use raid::{LogicalDisk, Max, RaidArray, RaidConfig, RaidController, RaidLevel, RaidSize};
@@ -120,6 +121,7 @@ pub use requested_step::{
     STEP_LIMIT_SECONDS_MAX, UniversalStep, check_clean_steps, check_service_steps,
 };
 pub(crate) use requested_step::{check_agent_steps, check_template_steps};
+pub(crate) use safety_keys::near_miss;
 pub use safety_keys::safety_key_like;
 pub use spec::{FieldChange, NodeSpec};
 pub use standby::{EarlyBoot, IdleAgent};

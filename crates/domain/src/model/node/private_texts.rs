@@ -11,9 +11,12 @@ pub type ReadText<'a> = &'a mut dyn FnMut(Private, &str);
 /// A function that seals or opens each private text.
 pub type ChangeText<'a> = &'a mut dyn FnMut(Private, &mut String);
 
+/// The only property that has private texts. Its entries are files.
+pub const INJECTED_FILES: &str = "inject_files";
+
 /// Defines the walk twice, because lists of nodes read what only a few of them need changed.
 macro_rules! walks {
-    ($name:ident $in_value:ident $in_map:ident $visit:ident $($mut:tt)?) => {
+    ($name:ident $in_value:ident $in_map:ident $in_property:ident $visit:ident $($mut:tt)?) => {
         /// Visits the texts of an entry of `driver_info`, `instance_info` or a step's arguments. The
         /// address of a BMC identifies its machine, and a config drive is sealed as a whole.
         pub fn $in_value(key: &str, value: &$($mut)? Value, visit: $visit<'_>) {
@@ -37,11 +40,27 @@ macro_rules! walks {
             }
         }
 
+        /// Visits the texts of an entry of `properties`.
+        pub fn $in_property(key: &str, value: &$($mut)? Value, visit: $visit<'_>) {
+            let (INJECTED_FILES, Value::Array(files)) = (key, value) else { return };
+            for file in files {
+                let Value::Object(fields) = file else { continue };
+                for (name, field) in fields {
+                    if let ("content", Value::String(text)) = (name.as_str(), field) {
+                        visit(Private::Whole, text);
+                    }
+                }
+            }
+        }
+
         impl NodeSpec {
             /// Visits its private texts.
             pub fn $name(&$($mut)? self, visit: $visit<'_>) {
                 $in_map(&$($mut)? self.driver_info, visit);
                 $in_map(&$($mut)? self.instance_info, visit);
+                for (key, value) in &$($mut)? self.properties {
+                    $in_property(key, value, visit);
+                }
             }
         }
 
@@ -90,8 +109,8 @@ macro_rules! walks {
     };
 }
 
-walks!(read_private read_private_value read_private_map ReadText);
-walks!(change_private change_private_value change_private_map ChangeText mut);
+walks!(read_private read_private_value read_private_map read_private_property ReadText);
+walks!(change_private change_private_value change_private_map change_private_property ChangeText mut);
 
 /// The words by which a kickstart template places a system on disks.
 const PLACEMENTS: [&str; 7] =
@@ -111,7 +130,7 @@ impl super::Node {
     #[must_use]
     pub fn has_sealed_texts(&self) -> bool {
         let mut is_found = false;
-        // A text that is sealed as a whole is a secret, unless it is a kickstart template.
+        // In the place of a URL, a text that is sealed as a whole is a secret.
         let mut find = |kind, text: &str| {
             is_found |= text
                 .find(crate::model::secret::SEALED_PREFIX)

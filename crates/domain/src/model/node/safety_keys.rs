@@ -31,7 +31,11 @@ const KEYS: [SafetyKey; 6] = [
     key(&["root_device", "root_device_hints"], "properties.root_device", true),
     key(&["erase_minimum_level"], "properties.erase_minimum_level", false),
     key(&["observe_only"], "driver_info.observe_only", false),
-    key(&["automated_clean", "automated_cleaning"], "the field automated_clean", false),
+    key(
+        &["automated_clean", "automated_cleaning", "automated_cleaning_mode"],
+        "the field automated_clean",
+        false,
+    ),
     key(&["protected"], "the field protected", false),
 ];
 
@@ -42,7 +46,12 @@ fn letters(name: &str) -> String {
     name.chars().filter(char::is_ascii_alphanumeric).map(|it| it.to_ascii_lowercase()).collect()
 }
 
+/// A name that is written as a path, such as `properties.root_device`, is one key too.
 fn resembled(name: &str) -> Option<&'static SafetyKey> {
+    resembled_by_word(name).or_else(|| name.split(['.', '/', '[']).find_map(resembled_by_word))
+}
+
+fn resembled_by_word(name: &str) -> Option<&'static SafetyKey> {
     let given = letters(name);
     let is_near = |known: &&str| {
         let known = letters(known);
@@ -60,6 +69,17 @@ pub fn safety_key_like(name: &str) -> Option<&'static str> {
     resembled(name).map(|it| it.right)
 }
 
+/// The refusal for a key that has no effect in its section, and resembles one that keeps data safe.
+pub(crate) fn near_miss(section: &str, name: &str) -> Option<Invalid> {
+    let meant = resembled(name).filter(|it| it.counts_in_extra || section != "extra")?;
+    let advice = match name.contains('.') && name == meant.right {
+        true => format!("give its name without `{}.`", name.split('.').next()?),
+        false => format!("set {} instead", meant.right),
+    };
+    let reason = format!("has no effect; remove it, and {advice}");
+    (!is_known(section, name)).then(|| Invalid::new(&format!("{section}.{name}"), "", reason))
+}
+
 impl NodeSpec {
     /// The keys that have no effect where they are, and that resemble a key which keeps data safe.
     pub(crate) fn near_misses(&self) -> impl Iterator<Item = Invalid> + '_ {
@@ -72,12 +92,7 @@ impl NodeSpec {
         let keys = sections.into_iter().flat_map(|(section, map)| {
             map.iter().filter(|it| *it.1 != Value::Null).map(move |(name, _)| (section, name))
         });
-        keys.filter_map(|(section, name)| {
-            let meant = resembled(name).filter(|it| it.counts_in_extra || section != "extra")?;
-            let reason = format!("has no effect; remove it, and set {} instead", meant.right);
-            (!is_known(section, name))
-                .then(|| Invalid::new(&format!("{section}.{name}"), "", reason))
-        })
+        keys.filter_map(|(section, name)| near_miss(section, name))
     }
 
     /// Refuses a near miss that `before` does not have.
@@ -119,6 +134,11 @@ mod tests {
             ("driver_info", "observ_only", "driver_info.observe_only"),
             ("properties", "automated_clean", "the field automated_clean"),
             ("driver_info", "protected", "the field protected"),
+            ("properties", "properties.skip_block_devices", "without `properties.`"),
+            ("driver_info", "driver_info.observe_only", "without `driver_info.`"),
+            ("properties", "skip_block_devices.serial", "set properties.skip_block_devices"),
+            ("properties", "skip_block_devices[0]", "set properties.skip_block_devices"),
+            ("properties", "root_device/serial", "set properties.root_device"),
         ] {
             let found = misses(section, name);
             assert!(found.len() == 1 && found[0].contains(meant), "{section}.{name}: {found:?}");

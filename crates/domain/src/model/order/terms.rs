@@ -65,6 +65,10 @@ pub struct Terms {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub automatic_lessee: Option<bool>,
+    /// Whether the machine of a new node runs a system that is yet to be adopted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, schemars(skip))]
+    pub has_system: bool,
     /// Whether the config drive gets the `network_data` of each node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub node_network_data: bool,
@@ -84,7 +88,7 @@ pub struct Terms {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Selection {
-    /// Whether it has a condition on `protected`.
+    /// Whether it asks for protected nodes.
     pub includes_protected: bool,
 }
 

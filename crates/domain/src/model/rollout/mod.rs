@@ -15,8 +15,8 @@ use imbl::{OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::model::Timestamp;
 use crate::model::ids::{NodeId, PlanId, RolloutId};
+use crate::model::{Cause, Invalid, Refused, Timestamp};
 
 pub use schedule::{Group, KeyLimit, RolloutOptions, Schedule, Turns};
 pub use spec::{HealthCheck, HealthCheckKind, IN_FLIGHT_MAX, Limits, NODES_MAX, RolloutSpec};
@@ -68,6 +68,22 @@ pub struct RolloutPlan {
     /// The machines that were requested but are skipped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<NotDeployed>,
+}
+
+impl RolloutPlan {
+    /// Checks that there is something to do. A fleet that has no drift is a success.
+    ///
+    /// # Errors
+    /// If all nodes are skipped for other reasons.
+    pub fn check_not_empty(&self) -> Result<(), Refused> {
+        if !self.nodes.is_empty() || self.skipped.iter().any(|it| it.reason == NO_DRIFT) {
+            return Ok(());
+        }
+        let first = self.skipped.first().map_or("none was named", |skipped| &skipped.reason);
+        let reason = format!("include no eligible node: {first}");
+        let invalid = Invalid::new("nodes", &self.skipped.len().to_string(), reason);
+        Err(Refused::new(invalid, Cause::NotEnoughNodes))
+    }
 }
 
 /// A machine that did not get the deployment.

@@ -1,14 +1,10 @@
 //! The request for a rollout: the deployment, the concurrency, and the stop conditions.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::model::Invalid;
 use crate::model::ids::NodeName;
-use crate::model::node::{
-    DeployInterface, DeploymentSpec, ImageDownloadSource, Node, Verb, check_boot_url,
-};
+use crate::model::node::{DeploymentSpec, Node, Verb, check_boot_url};
 
 /// The maximum number of machines in one rollout.
 pub const NODES_MAX: usize = 10_000;
@@ -90,20 +86,7 @@ impl RolloutSpec {
         limits: Limits,
         health_check: Option<HealthCheck>,
     ) -> Self {
-        let deployment = DeploymentSpec {
-            image: None,
-            deploy_interface: DeployInterface::Noop,
-            image_download_source: ImageDownloadSource::default(),
-            config_drive: None,
-            root_device: BTreeMap::new(),
-            partitions: None,
-            deploy_steps: Vec::new(),
-            boot_iso: None,
-            bootc: None,
-            network_boot: None,
-            installation: None,
-            boot_timeout_seconds: None,
-        };
+        let deployment = DeploymentSpec::noop();
         Self { name, verb: Verb::Service, deployment, limits, health_check }
     }
 

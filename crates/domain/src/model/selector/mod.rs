@@ -37,6 +37,14 @@ impl Selector {
     pub fn mentions(&self, field: Field) -> bool {
         self.requirements.iter().any(|it| it.key == NodeKey::Field(field))
     }
+
+    /// Whether it asks for the nodes that have this flag, as `protected=true` and `protected=any` do.
+    #[must_use]
+    pub fn asks_for(&self, flag: Field) -> bool {
+        let mut own = self.requirements.iter().filter(|it| it.key == NodeKey::Field(flag));
+        self.mentions(flag)
+            && own.all(|it| it.values.iter().any(|it| it == "true") != it.is_negated)
+    }
 }
 
 impl Requirement {

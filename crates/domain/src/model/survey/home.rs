@@ -121,11 +121,18 @@ impl Home {
     }
 
     /// The blank disk that Ironic's rule would choose in place of the `found` one, if it may have
-    /// replaced the adopted system's disk without a trace.
-    pub(super) fn rival_of(&self, found: usize, survey: &Survey) -> Option<usize> {
-        let is_guess = self.place == Place::Unknown(Writer::Adoption) && self.hints.is_empty();
+    /// replaced the adopted system's disk: one that left no trace, or a protected one that no agent saw.
+    pub(super) fn rival_of(
+        &self,
+        found: usize,
+        survey: &Survey,
+        policy: &DiskPolicy,
+    ) -> Option<usize> {
+        let is_guess = self.place == Place::Unknown(Writer::Adoption)
+            && self.hints.is_empty()
+            && (survey.lacks_history || survey.removed_drives.iter().any(|it| policy.skips(it)));
         let local = usable(survey).filter(|it| survey.disks[*it].location == Location::Local);
-        let local = preferred(survey, local.filter(|_| is_guess && survey.lacks_history).collect());
+        let local = preferred(survey, local.filter(|_| is_guess).collect());
         let disks: Vec<_> = local.iter().map(|it| survey.disks[*it].disk.clone()).collect();
         let default = root_candidates(&disks, false);
         let is_default = |it: usize| default.contains(&&survey.disks[it].disk);

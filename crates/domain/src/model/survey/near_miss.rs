@@ -11,10 +11,13 @@ use crate::model::{Problem, Reason};
 const GIB: u64 = 1 << 30;
 const GB: u64 = 1_000_000_000;
 
+/// The units in which tools show the size of a disk, from bytes and sectors on.
+const UNITS: [u64; 7] = [1, 512, 1 << 10, 1_000_000, 1 << 20, GB, GIB];
+
 /// A shorter model is part of too many others.
 const MODEL_CHARACTERS_MIN: usize = 4;
 
-/// The disks that the entry would match with its size in GB, or its model as a part of theirs.
+/// The disks that the entry would match with its size in another unit, or its model as a part of theirs.
 #[must_use]
 pub fn resembled(entry: &Hints, survey: &Survey) -> Vec<Disk> {
     let disks = survey.plain_disks();
@@ -25,14 +28,25 @@ pub fn resembled(entry: &Hints, survey: &Survey) -> Vec<Disk> {
 }
 
 fn resembles(entry: &Hints, disk: &Disk) -> bool {
+    // Tools differ in spaces and underscores, and users add wildcards.
+    let letters = |text: &str| text.to_lowercase().replace(|it: char| !it.is_alphanumeric(), "");
+    let is_part =
+        |part: &str, whole: &str| part.len() >= MODEL_CHARACTERS_MIN && whole.contains(part);
+    let is_model = |value: &str| {
+        let (given, own) = (letters(value), letters(&disk.model));
+        let has_operator =
+            ["<", "s=", "s!", "s<", "s>"].iter().any(|it| value.trim().starts_with(it));
+        !has_operator && (is_part(&given, &own) || is_part(&own, &given))
+    };
+    let is_size = |value: &str| {
+        let is_in = |unit: u64, given| {
+            (disk.size_bytes / unit..=disk.size_bytes.div_ceil(unit)).contains(&given)
+        };
+        value.trim().parse().is_ok_and(|given: u64| UNITS.iter().any(|unit| is_in(*unit, given)))
+    };
     let mut entry = entry.clone();
-    let own = disk.model.to_lowercase();
     entry.retain(|name, value| {
-        let given = value.trim().to_lowercase();
-        let is_part =
-            |part: &str, whole: &str| part.len() >= MODEL_CHARACTERS_MIN && whole.contains(part);
-        let has_operator = ["<", "s=", "s!", "s<", "s>"].iter().any(|it| given.starts_with(it));
-        name != "model" || has_operator || !(is_part(&given, &own) || is_part(&own, &given))
+        !((name == "model" && is_model(value)) || (name == "size" && is_size(value)))
     });
     let gigabytes = [disk.size_bytes / GB, (disk.size_bytes + GB / 2) / GB];
     let sizes = gigabytes.map(|it| it.saturating_mul(GIB)).into_iter().chain([disk.size_bytes]);
@@ -67,6 +81,12 @@ mod tests {
         for (entry, expected) in [
             (json!({"size": "480"}), true),
             (json!({"size": ">= 450"}), true),
+            (json!({"size": "480103981056"}), true),
+            (json!({"size": "457862"}), true),
+            (json!({"size": "448"}), true),
+            (json!({"size": "449"}), false),
+            (json!({"model": "SAMSUNG_MZ7L3480"}), true),
+            (json!({"model": "Samsung*"}), true),
             (json!({"model": "mz7l3480"}), true),
             (json!({"model": "ATA SAMSUNG MZ7L3480", "size": "480"}), true),
             (json!({"model": "MZ7L3480", "size": "960"}), false),

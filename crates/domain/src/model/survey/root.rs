@@ -148,7 +148,8 @@ pub(super) fn choose(
     let found = found.filter(|it| !survey.is_member(&survey.disks[*it].disk));
     if let Some((home, found)) = request.home_to_keep().filter(|_| !erases).zip(found)
         && request.hints.is_empty()
-        && let Some(blank) = home.rival_of(found, survey).filter(|it| !flags.is_protected[*it])
+        && let Some(blank) =
+            home.rival_of(found, survey, &rules.policy).filter(|it| !flags.is_protected[*it])
     {
         return Err(refusal::adopted_or_replaced(
             &survey.disks[found].disk,

@@ -1,11 +1,11 @@
 //! The disk of an adopted system, and of a system that a deployment leaves behind.
 
-use bessemer_domain::model::node::{Disk, MachineFact};
+use bessemer_domain::model::node::{Disk, DiskPolicy, MachineFact};
 use bessemer_domain::model::survey::{
     Contents, DiskPlan, DiskRules, Fate, ListedMedium, MediumKind, Source, Survey, SurveyedDisk,
     plan,
 };
-use bessemer_domain::queries::disks::{known_after, work};
+use bessemer_domain::queries::disks::{known_after, python_agent_root, work};
 
 use super::*;
 
@@ -127,6 +127,34 @@ fn without_a_list_a_smaller_blank_disk_needs_a_hint() {
     assert_eq!((planned.root, planned.fates[0].fate), (Some(1), Fate::Kept));
     let mut world = rebuilding(&[], image("new"));
     assert_eq!(survey(&mut world, [&disk("SYSTEM", 8), &disk("SPARE", 16)], false).root, Some(0));
+}
+
+#[test]
+fn replacement_of_a_protected_disk_that_no_agent_has_seen_needs_a_hint() {
+    let [data, new] = [disk("DATA", 16), disk("NEW", 8)];
+    let system = Disk { model: "KEPT".to_owned(), ..disk("SYSTEM", 8) };
+    let mut world = rebuilding(&[&system, &data], image("new"));
+    survey(&mut world, [&data, &new], true);
+    let skip = vec![[("model".to_owned(), "KEPT".to_owned())].into()];
+    let rules =
+        DiskRules { policy: DiskPolicy { skip, ..DiskPolicy::default() }, ..DiskRules::default() };
+    let seen = world.state.survey(world.subject).unwrap();
+    let refusal = plan(seen, &rules, &work(&world.state, world.node())).refusal.unwrap();
+    assert!(refusal.message.contains("has replaced"), "{}", refusal.message);
+}
+
+#[test]
+fn python_agent_rebuilds_an_adopted_system_among_several_drives_only_with_a_hint() {
+    let [system, data] = [disk("SYSTEM", 16), disk("DATA", 8)];
+    for (drives, request, is_accepted) in [
+        (&[&system, &data][..], image("new"), false),
+        (&[&system, &data], hinted("SYSTEM", image("new")), true),
+        (&[&system], image("new"), true),
+    ] {
+        let world = rebuilding(drives, request);
+        let root = python_agent_root(&world.state, world.node());
+        assert_eq!(root.is_ok(), is_accepted, "{drives:?}: {root:?}");
+    }
 }
 
 /// Records an agent's survey of disks with these contents, and returns it.

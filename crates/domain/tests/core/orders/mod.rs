@@ -4,6 +4,7 @@
 mod allocations;
 mod comparison;
 pub(crate) mod config_drives;
+pub(crate) mod declared_systems;
 mod derived;
 mod holders;
 mod inheritance;

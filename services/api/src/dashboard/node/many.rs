@@ -203,6 +203,16 @@ pub(in crate::dashboard) async fn act(
         return Ok(page(&dashboard, &who, action, &nodes, &fields, html! {}).await.into_response());
     }
     let state = dashboard.api.ledger.state();
+    let is_set_aside = |node: &Node| {
+        action.impact().skips(&state, node, None).is_some_and(|it| it != Cause::NodeAllocated)
+    };
+    if !fields.include_skipped && nodes.iter().any(is_set_aside) {
+        let notice = html! { div.panel.problem role="alert" {
+            p { b { "Nothing was done." } " A node was set aside while this page was open." }
+        } };
+        let form = page(&dashboard, &who, action, &nodes, &fields, notice).await;
+        return Ok((StatusCode::CONFLICT, form).into_response());
+    }
     let continues = fields.retry && action == Action::Provision(Verb::Manage);
     let uncleaned = nodes.iter().filter(|node| continues && retry::provides(&state, node));
     let uncleaned: Vec<_> = uncleaned.map(|node| node.id.to_string()).collect();

@@ -36,7 +36,7 @@ impl Api {
         {
             spec.read_private(&mut |_, text| found.retain(|it| !text.contains(it)));
         }
-        let reason = "has a sealed URL or template: a copy, or an earlier one whose key is missing \
+        let reason = "has a sealed URL, template or file: a copy, or an earlier one whose key is missing \
                       from secret_keys_file; give it as it was written";
         if found.is_empty() { Ok(()) } else { Err(Invalid::new("request", "", reason)) }
     }

@@ -1,8 +1,7 @@
 //! A repeated enrollment updates the node's login and certificate.
 
-use bessemer_domain::Invalid;
-use bessemer_domain::model::node::Node;
-use bessemer_domain::model::node::{FieldChange, JsonMap, NodeSpec};
+use bessemer_domain::model::node::{FieldChange, JsonMap, Node, NodeSpec};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::mask;
 use serde_json::{Value, json};
@@ -48,7 +47,11 @@ pub(super) fn changes(
 
 /// Refuses a protection that the node lacks. An enrollment does not apply it to an existing node, and
 /// its caller would go on to clean the machine.
-pub(super) fn check_protections(given: &NodeSpec, node: &Node) -> Result<(), Invalid> {
+pub(super) fn check_protections(
+    state: &State,
+    given: &NodeSpec,
+    node: &Node,
+) -> Result<(), Invalid> {
     let current = &node.spec;
     let lacks = |given: &JsonMap, current: &JsonMap, key| {
         given.get(key).is_some_and(|it| current.get(key) != Some(it))
@@ -56,8 +59,12 @@ pub(super) fn check_protections(given: &NodeSpec, node: &Node) -> Result<(), Inv
     let properties = ["skip_block_devices", "root_device", "erase_minimum_level"].into_iter();
     let mut missing = properties.filter(|it| lacks(&given.properties, &current.properties, *it));
     let keeps_data = given.automated_clean == Some(false) && current.automated_clean != Some(false);
-    let field = missing.next().map(|it| format!("properties.{it}"));
-    field.or_else(|| keeps_data.then(|| "automated_clean".to_owned())).map_or(Ok(()), |field| {
+    let only_observes = given.driver_info.contains_key("observe_only")
+        && state.is_observe_only(given)
+        && !state.is_observe_only(current);
+    let others = [(keeps_data, "automated_clean"), (only_observes, "driver_info.observe_only")];
+    let other = others.into_iter().find(|it| it.0).map(|it| it.1.to_owned());
+    missing.next().map(|it| format!("properties.{it}")).or(other).map_or(Ok(()), |field| {
         let reason = format!(
             "differs from that of the existing node {}, which an enrollment does not change; set it \
              with `node set`, or leave it out",

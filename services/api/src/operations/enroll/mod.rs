@@ -156,7 +156,7 @@ impl Batch<'_> {
             machine.existed = true;
             let id = node.id;
             let given = spec::from_proto(request.spec.as_ref())?;
-            existing::check_protections(&given, node)?;
+            existing::check_protections(&self.state, &given, node)?;
             let changes = existing::changes(
                 &given,
                 &node.spec,

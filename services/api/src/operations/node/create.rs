@@ -1,6 +1,7 @@
 //! Creates a node, with the site's defaults.
 
 use bessemer_domain::model::ids::{NodeId, PortId};
+use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::site::settings;
 use bessemer_domain::queries::access::check_enrollment;
@@ -9,7 +10,7 @@ use bessemer_proto::v1;
 use bessemer_wire::{ApiError, spec};
 use uuid::Uuid;
 
-use super::{mistakes, order, update};
+use super::{mistakes, order};
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::reference::new_id;
@@ -52,7 +53,8 @@ impl Api {
             ports: ports(&request.port_addresses)?,
         };
         let is_automatic = request.spec.is_some_and(|it| it.automatic_lessee);
-        Ok((node, update::with_automatic_lessee(body, is_automatic.then_some(true))))
+        let (automatic_lessee, has_system) = (is_automatic.then_some(true), request.has_system);
+        Ok((node, body.with_terms(Terms { automatic_lessee, has_system, ..Terms::default() })))
     }
 
     async fn create(

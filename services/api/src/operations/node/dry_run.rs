@@ -133,11 +133,13 @@ impl Api {
         check_port(&state, id).map(|()| warning)
     }
 
-    /// The caller waits for the node's work, so a rejection for its state does not count.
+    /// The caller waits for the node's work, so a rejection for its state counts only for a deletion.
     fn try_command(&self, state: &mut State, body: CommandBody) -> Result<(), ApiError> {
+        let waits = !matches!(body, CommandBody::DeleteNode { .. });
         let command = self.sealed(Caller::once(String::new()), body)?;
         match state.apply(&command).0 {
-            Ok(_) | Err(Rejection::IllegalTransition { .. } | Rejection::Busy { .. }) => Ok(()),
+            Ok(_) => Ok(()),
+            Err(Rejection::IllegalTransition { .. } | Rejection::Busy { .. }) if waits => Ok(()),
             Err(rejection) => {
                 Err(state.try_command(&command).err().unwrap_or_else(|| rejection.into()).into())
             }

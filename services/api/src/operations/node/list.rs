@@ -2,7 +2,7 @@
 
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Node, NodeSpec};
+use bessemer_domain::model::node::Node;
 use bessemer_domain::model::selector::{NodeKey, Selector};
 use bessemer_domain::queries::mistakes::{check_selector, of_selector};
 use bessemer_domain::queries::selection::Impact;
@@ -68,10 +68,7 @@ impl Api {
                     skip_cause: cause.to_owned()
                 })
             });
-        if impact != Impact::Reads {
-            judge_selector(project, &state, &filter.selector, check_selector)?;
-        }
-        let warnings = judge_selector(project, &state, &filter.selector, of_selector);
+        let warnings = judge_selector(project, &state, &filter.selector, impact)?;
         Ok(message!(v1::SelectNodesResponse { nodes: nodes.collect(), unallocated, warnings }))
     }
 
@@ -95,19 +92,27 @@ impl Api {
     }
 }
 
-/// Compares a selector with the nodes as the caller sees them. Only keys of `extra` can be unknown.
-pub(crate) fn judge_selector<T>(
+/// Compares a selector with the nodes as the caller sees them, and returns the warnings.
+fn judge_selector(
     project: Option<&str>,
     state: &State,
     selector: &Selector,
-    judge: fn(&Selector, &[&NodeSpec]) -> T,
-) -> T {
-    let has_extra = selector.requirements.iter().any(|it| matches!(it.key, NodeKey::Extra(_)));
-    let seen = state.nodes().take_while(|_| has_extra).filter(|it| project::is_seen(project, it));
-    let specs: Vec<_> = seen
-        .map(|it| project::View::new(project, state, it).node_with_settings().spec.clone())
-        .collect();
-    judge(selector, &Vec::from_iter(specs.iter().map(|it| &**it)))
+    impact: Impact,
+) -> Result<Vec<String>, Invalid> {
+    let may_be_wrong =
+        selector.requirements.iter().any(|it| it.is_negated || matches!(it.key, NodeKey::Extra(_)));
+    let seen =
+        state.nodes().take_while(|_| may_be_wrong).filter(|it| project::is_seen(project, it));
+    let nodes =
+        Vec::from_iter(seen.map(|it| project::View::new(project, state, it).node_with_settings()));
+    let specs = Vec::from_iter(nodes.iter().map(|it| &*it.spec));
+    if impact != Impact::Reads {
+        let used = |key: &NodeKey| {
+            nodes.iter().flat_map(|it| state.values_of(key, it)).map(String::from).collect()
+        };
+        check_selector(selector, &specs, used)?;
+    }
+    Ok(of_selector(selector, &specs))
 }
 
 /// A request's filter, with its fields added to its selector.

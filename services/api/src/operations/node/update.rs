@@ -53,7 +53,10 @@ impl Api {
                 let changed = state.node(node).filter(|_| changes.iter().any(is_of_project));
                 before = changed.map(|it| Holdings::of(project, state, it, &changes));
                 let body = CommandBody::UpdateNode { node, expected_version, changes };
-                Ok(with_automatic_lessee(body, automatic_lessee(&request)))
+                Ok(body.with_terms(Terms {
+                    automatic_lessee: automatic_lessee(&request),
+                    ..Terms::default()
+                }))
             })
             .await?;
         let warnings =
@@ -100,11 +103,6 @@ fn names(request: &v1::UpdateNodeRequest, path: &str) -> bool {
 fn automatic_lessee(request: &v1::UpdateNodeRequest) -> Option<bool> {
     let is_set = request.spec.as_ref()?.automatic_lessee;
     (names(request, AUTOMATIC_LESSEE) || (is_set && names(request, "spec"))).then_some(is_set)
-}
-
-pub(super) fn with_automatic_lessee(body: CommandBody, is_automatic: Option<bool>) -> CommandBody {
-    let terms = Terms { automatic_lessee: is_automatic, ..Terms::default() };
-    body.with_terms(terms)
 }
 
 const fn is_of_project(change: &FieldChange) -> bool {

@@ -178,6 +178,8 @@ impl Api {
             status.state.clear();
             status.waiting_on = None;
             status.missed_count = rollout::missed_count(&planned, Some(&terms));
+            let refusal = planned.plan.check_not_empty().err();
+            status.refusal = refusal.map(|it| it.rejection.to_string()).unwrap_or_default();
             status.warnings.extend(terms.first_boot_warning.into_iter().chain(kept));
         }
         Ok(message)
@@ -233,7 +235,7 @@ impl Api {
         let selector = Some(&request.selector).filter(|it| !it.is_empty());
         let selector = selector.map(|it| it.parse::<Selector>()).transpose()?;
         let selection =
-            selector.map(|it| Selection { includes_protected: it.mentions(Field::Protected) });
+            selector.map(|it| Selection { includes_protected: it.asks_for(Field::Protected) });
         if options.as_ref().is_some_and(|it| !it.runbooks.is_empty()) {
             let spec = rollout::spec_for_runbooks(request)?;
             let terms = Terms { allocation, selection, rollout: options, ..Terms::default() };

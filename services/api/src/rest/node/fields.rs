@@ -3,8 +3,8 @@
 use bessemer_domain::State;
 use bessemer_domain::Timestamp;
 use bessemer_domain::model::node::{
-    BootMode, Fault, JsonMap, Node, PlanKind, PowerState, PowerTarget, ProvisionState, StepStatus,
-    change_private_map,
+    BootMode, Fault, INJECTED_FILES, JsonMap, Node, PlanKind, PowerState, PowerTarget,
+    ProvisionState, StepStatus, change_private_map,
 };
 use bessemer_runtime::text::legacy;
 use bessemer_wire::{mask, redact};
@@ -72,7 +72,7 @@ const FIELDS: &[F] = &[
     F::new("driver_internal_info", 3, |node, context| resolved_info(context.state, node).into())
         .unsortable(),
     F::new("instance_info", 1, |node, context| instance_info(node, context).into()).unsortable(),
-    F::new("properties", 1, |node, _| FieldValue::Object(&node.spec.properties)).unsortable(),
+    F::new("properties", 1, properties).unsortable(),
     F::new("extra", 1, |node, _| FieldValue::Object(&node.spec.extra)).unsortable(),
     F::new("resource_class", 21, |node, _| text(&node.spec.resource_class)),
     F::new("description", 51, |node, _| text(&node.spec.description)),
@@ -195,6 +195,14 @@ fn shown(stored: &JsonMap, context: &Context<'_>) -> JsonMap {
         drop(bessemer_secrets::open_text(keys, kind, text))
     });
     shown
+}
+
+/// `properties` with its injected files as they were given.
+fn properties<'a>(node: &'a Node, context: &Context<'_>) -> FieldValue<'a> {
+    if !node.spec.properties.contains_key(INJECTED_FILES) {
+        return FieldValue::Object(&node.spec.properties);
+    }
+    bessemer_secrets::shown_node(context.asked.keys.as_ref(), node).spec.properties.clone().into()
 }
 
 /// `instance_info` with its secrets and config drive masked.

@@ -212,6 +212,7 @@ pub(super) async fn create(
         name: draft.name,
         spec: Some(draft.spec),
         port_addresses: Vec::new(),
+        has_system: false,
     };
     let created = rest.api.create_node(&asked.requester(), message).await?;
     let warnings = created.status.unwrap_or_default().order_warnings;

@@ -61,7 +61,7 @@ async fn run_check(
 ) -> (RolloutId, NodeId) {
     let DueCheck { rollout, node, mut kind, until } = check;
     if let HealthCheckKind::Url(url) = &mut kind {
-        bessemer_secrets::open_text(cluster.keys.as_ref(), Private::Url, url);
+        cluster.replica.open(Private::Url, url);
         // A sealed query has kept its placeholders.
         kind = cluster.replica.look(|state| state.node(node).map(|it| kind.of(it))).unwrap_or(kind);
     }

@@ -119,10 +119,9 @@ pub(super) fn conductor(
         Link { world: Arc::clone(world), machine: machine.clone(), conductor: own.incarnation };
     let cluster = Cluster {
         own,
-        replica: Replica::new(world.state.subscribe()),
+        replica: Replica::new(world.state.subscribe(), None),
         lease: lease.subscribe(),
         proposer: Arc::new(link.clone()),
-        keys: None,
     };
     let logs = Logs::new(SavedLogs::open(&Default::default()).unwrap(), cluster.replica.clone());
     let sessions = Sessions::new(cluster.clone(), logs.clone());

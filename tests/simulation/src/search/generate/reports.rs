@@ -193,7 +193,8 @@ pub(super) fn observe(run: &mut Run) {
         2 => Observation::IdleAgentLost,
         _ if run.state.is_held(node.id) => Observation::Vacant,
         3 => Observation::Vacant,
-        4 => Observation::OtherConfigDrives(Vec::from_iter(is_found.then_some(disk))),
+        4 if is_found => Observation::OtherConfigDrives(vec![disk]),
+        4 => Observation::UsedDiskAdded,
         5 => Observation::MissingDrivers(Vec::from_iter(is_found.then(|| "8086:2922".to_owned()))),
         6 if !is_found => {
             Observation::BootSeen(SeenBoot::new(BootMode::Uefi, Some(BootMode::Bios)))

@@ -20,8 +20,8 @@ use crate::model::node::{Node, Verb};
 use crate::model::operation::OperationKind;
 use crate::model::order::Terms;
 use crate::model::rollout::{
-    HealthCheckKind, NO_DRIFT, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec,
-    RolloutVerb, Stage, Standing,
+    HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
+    Standing,
 };
 use crate::model::{Cause, Invalid, Refused, Rejection};
 
@@ -56,13 +56,7 @@ pub(super) fn create(
         .into());
     }
     let plan = plan(state, spec, nodes, image_bytes, terms)?;
-    // A fleet that has no drift is a success.
-    if plan.nodes.is_empty() && plan.skipped.iter().all(|it| it.reason != NO_DRIFT) {
-        let first = plan.skipped.first().map_or("none was named", |skipped| &skipped.reason);
-        let reason = format!("include no eligible node: {first}");
-        let invalid = Invalid::new("nodes", &nodes.len().to_string(), reason);
-        return Err(Refused::new(invalid, Cause::NotEnoughNodes));
-    }
+    plan.check_not_empty()?;
     let scheduled = terms.rollout.as_ref().map(|options| Event::RolloutScheduled {
         schedule: Arc::new(schedule::of(state, spec, options, &plan.nodes)),
     });

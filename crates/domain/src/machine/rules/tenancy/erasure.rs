@@ -6,6 +6,7 @@
 //! |---|---|
 //! | an automated cleaning | it runs `erase_devices` |
 //! | a deployment to a free machine | it starts with `erase_devices` |
+//! | the same, if the data is on a disk that was added after the cleaning | it fails, and the next cleaning erases that disk |
 //! | a rebuild for a new tenant | it is refused |
 //! | a project's console, medium or adoption | it is refused |
 
@@ -93,6 +94,13 @@ impl State {
             user.tenant = Party::named(project);
         }
         self.has_foreign_data(node, &user, None) && self.erases_between_tenants(node)
+    }
+
+    /// Whether the node's deployment is for a tenant that must not get the site's data.
+    pub(crate) fn withholds_site_data(&self, node: &Node) -> bool {
+        let Some(deployment) = node.deployment.as_ref() else { return false };
+        self.users_of_system(node, deployment.id).iter().any(|it| is_foreign(&Tenure::SITE, it))
+            && self.erases_between_tenants(node)
     }
 
     /// Whether the disks hold data that the project may not read, and that awaits its erasure.

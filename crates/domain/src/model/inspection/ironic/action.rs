@@ -38,7 +38,17 @@ pub(super) fn check(args: &Value) -> Result<(), RuleError> {
     {
         return Err(RuleError::SetsSecret);
     }
-    Ok(())
+    let miss = match keys_of(path)[..] {
+        [section @ ("driver_info" | "instance_info" | "properties" | "extra"), key, ..] => {
+            crate::model::node::near_miss(section, key)
+        }
+        _ => None,
+    };
+    miss.filter(|_| args.get("value").is_some()).map_or(Ok(()), |it| Err(it.into()))
+}
+
+fn keys_of(path: &str) -> Vec<&str> {
+    path.trim_matches('/').split(if path.contains('/') { '/' } else { '.' }).collect()
 }
 
 pub(super) fn without_secrets(value: &Value) -> Value {
@@ -68,8 +78,7 @@ pub(super) fn perform(name: &str, args: &Value, scope: &Value) -> Result<Effect,
         }
         _ => {
             let path = text(&args["path"]);
-            let keys: Vec<_> =
-                path.trim_matches('/').split(if path.contains('/') { '/' } else { '.' }).collect();
+            let keys = keys_of(&path);
             let is_plugin_data = name.ends_with("plugin-data");
             let mut document = scope[if is_plugin_data { "plugin_data" } else { "node" }].clone();
             let changed = edit(&mut document, &keys, name, args).and_then(|()| {
