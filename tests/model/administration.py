@@ -26,6 +26,9 @@ def protect_disk(world: World, step: Step) -> None:
     disk = world.machine(node).disks[step["disk"] or "small"]
     entry = {"wwn": disk.wwn} if step["by"] else {"serial": disk.serial}
     if _set(world, step, f"--property=skip_block_devices={json.dumps([entry])}"):
+        is_free = not node.deployment and not world.orders_of(node)
+        if not node.deployment or node.deployment.is_unfinished:
+            node.data = node.data.without_protection(is_certain=is_free and disk.serial != node.protected_disk)
         node.protected_disk = disk.serial
 
 

@@ -193,14 +193,14 @@ class Order:
 
     def wipes(self, disk: Disk) -> bool:
         """Whether the order's full erasure, if it has one, includes an unprotected disk."""
-        cleaning = self.node.data.cleaning
-        return self.may_wipe and (self.may_erase or not cleaning or disk.serial in cleaning.found)
+        cleaned = self.node.data.cleaned
+        return self.may_wipe and (self.may_erase or cleaned is None or disk.serial in cleaned)
 
     def is_stopped_by_added_disk(self, machine: Machine) -> bool:
         """Whether it would give a lessee a used disk that the last cleaning has not erased."""
         if self.verb != "deploy" or self.may_erase or not self.tenant.is_lessee:
             return False
-        return any(not self.wipes(disk) for disk in added_disks(machine, self.node))
+        return bool(added_disks(machine, self.node))
 
     def may_disable(self, disk: Disk, change: Change) -> bool:
         """Whether the change only keeps the old system from booting, after the write of the new one."""
@@ -228,10 +228,10 @@ def unprotected(machine: Machine, node: Node) -> list[Disk]:
 
 
 def added_disks(machine: Machine, node: Node) -> list[Disk]:
-    """Returns the used disks of a free machine that came, or lost their protection, after its cleaning."""
-    if not (cleaning := node.data.cleaning):
+    """Returns the used disks of a free machine that came after its cleaning."""
+    if (cleaned := node.data.cleaned) is None:
         return []
-    return [disk for disk in unprotected(machine, node) if disk.serial not in cleaning.erased and disk.is_bootable()]
+    return [disk for disk in unprotected(machine, node) if disk.serial not in cleaned and disk.is_bootable()]
 
 
 def old_system(machine: Machine, node: Node) -> OldSystem | None:

@@ -227,6 +227,8 @@ def _expect_erasure(world: World, order: Order, request: Request, state: str) ->
     if order.guards_tenant:
         order.may_wipe = data.may_erase_for(order.tenant)
         order.must_wipe = data.must_erase_for(order.tenant, order.writes.builds if order.writes else None)
+    elif deploys and state == "deploy failed" and not node.earlier:
+        order.may_wipe = data.may_erase_for(order.tenant)
     if is_free and order.may_wipe and order.writes and order.writes.roots is not None:
         # The erasure also removes a staged image, which then no longer determines the root disk.
         roots = choose_root(machine, node, request.hint or {})

@@ -8,7 +8,7 @@ from .machine import Machine, Running
 from .oracle import Deployment, Order, Rule, Violation
 from .origin import Origin
 from .services import Services, Status
-from .tenants import SITE, Cleaning, Data, Staged
+from .tenants import Data, Staged
 from .verbs import VERBS
 
 
@@ -57,7 +57,7 @@ def data_during(order: Order, machine: Machine) -> Data:
     """Returns the node's record once the cluster has accepted the order."""
     node, data = order.node, order.node.data
     if oracle.added_disks(machine, node):
-        data = data.adding(SITE, is_certain=False)
+        data = data.adding(node.owner, is_certain=False)
     if order.verb == "stage":
         data = data.adding(node.owner, is_certain=False)
     if order.verb in ("deploy", "rebuild", "adopt") and not order.is_void:
@@ -75,24 +75,27 @@ def _data_after(order: Order, machine: Machine, has_succeeded: bool) -> Data:
     has_added_disk = bool(oracle.added_disks(machine, node))
     if has_added_disk:
         is_surveyed = order.meets_added_disk or (has_succeeded and order.verb == "deploy" and not order.may_wipe)
-        data = data.adding(SITE, is_certain=is_surveyed and order.present == oracle.serials(machine))
+        data = data.adding(node.owner, is_certain=is_surveyed and order.present == oracle.serials(machine))
+    if order.may_wipe:
+        data = replace(data, possibly_protected=data.possibly_protected | data.possible)
     if order.may_wipe and has_succeeded and (order.must_wipe or order.has_wiped):
+        data = replace(data, certainly_protected=data.certainly_protected | data.certain)
         data = replace(data, certain=frozenset(), possible=frozenset(), staged=None)
     elif order.may_wipe and (has_succeeded or order.written or not order.writes):
         data = replace(data, certain=frozenset(), staged=None)
     if order.may_erase or order.written:
         data = replace(data, staged=None)
     if order.may_erase:
-        found = frozenset(oracle.serials(machine))
         is_reported = has_succeeded and not machine.equipment.has_python_agent
-        cleaning = Cleaning(found, found - {node.protected_disk}) if is_reported else None
-        data = replace(data, cleaning=cleaning, is_erasure_due=False)
+        data = replace(data, cleaned=frozenset(oracle.serials(machine)) if is_reported else None, is_erasure_due=False)
     if order.verb == "stage" and has_succeeded and order.writes:
         data = replace(data, staged=Staged(node.owner, order.writes.builds))
     if order.verb in ("deploy", "rebuild", "adopt"):
         if has_succeeded or order.written:
-            data = replace(data, cleaning=None, staged=None)
+            cleaned = None if has_succeeded or data.cleaned is None else data.cleaned | order.written
+            data = replace(data, cleaned=cleaned, staged=None)
         if has_succeeded:
+            data = replace(data, certainly_protected=frozenset(), possibly_protected=frozenset())
             is_certain = len(data.system) == 1
             for tenant in data.system:
                 data = data.adding(tenant, is_certain)

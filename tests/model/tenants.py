@@ -21,13 +21,6 @@ class Tenant(NamedTuple):
         return tenants - ({self.name} if self.is_lessee else {self.name, SITE})
 
 
-class Cleaning(NamedTuple):
-    """The serial numbers of the disks that a cleaning has found, and of those that it has erased."""
-
-    found: frozenset[str]
-    erased: frozenset[str]
-
-
 class Staged(NamedTuple):
     tenant: str
     builds: frozenset[int] | None
@@ -41,8 +34,11 @@ class Data:
     system: frozenset[str] = frozenset()
     # Its tenant is only in `possible`, because it does not count for the deployment that uses it.
     staged: Staged | None = None
-    # The last cleaning, until a system has had the disks. ironic-python-agent reports none.
-    cleaning: Cleaning | None = None
+    # The disks that the last cleaning has found, until a system has had them. ironic-python-agent reports none.
+    cleaned: frozenset[str] | None = None
+    # The two bounds for the data that a full erasure has left on the protected disk.
+    certainly_protected: frozenset[str] = frozenset()
+    possibly_protected: frozenset[str] = frozenset()
     # Whether an unfinished deployment may still have its erasure before it.
     is_erasure_due: bool = False
 
@@ -58,6 +54,11 @@ class Data:
     def adding(self, tenant: str, is_certain: bool) -> "Data":
         certain = self.certain | {tenant} if is_certain else self.certain
         return replace(self, certain=certain, possible=self.possible | {tenant})
+
+    def without_protection(self, is_certain: bool) -> "Data":
+        """The protected disk's data counts again."""
+        certain = self.certain | self.certainly_protected if is_certain else self.certain
+        return replace(self, certain=certain, possible=self.possible | self.possibly_protected)
 
     def with_first_owner(self, owner: str) -> "Data":
         """The site's data goes with the machine, and is then foreign to the next owner."""

@@ -24,6 +24,6 @@ pub use self::private_text::{
 };
 pub use self::registry::{check_pull_secrets, explain_login, registry_login};
 pub use self::request::{has_unsealed_request, is_partly_unsealed};
-pub use self::seal::{NotOpened, has_unsealed, keys_needed, opened, opened_step};
+pub use self::seal::{NotOpened, has_unsealed, keys_needed, open_template, opened, opened_step};
 pub use self::unusable::unusable_keys;
 pub use self::values::{Section, node_values};

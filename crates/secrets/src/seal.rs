@@ -8,6 +8,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{FieldChange, JsonMap, RequestedStep, change_private_map};
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::secret::{Private, is_secret_in};
+use bessemer_domain::model::template::TemplateSpec;
 use bessemer_domain::{CommandBody, Invalid};
 use bessemer_wire::mask::{self, SEALED_PREFIX as PREFIX};
 use ring::aead::{Aad, NONCE_LEN, Nonce};
@@ -256,6 +257,15 @@ pub fn opened_step(
 ) -> Result<RequestedStep, NotOpened> {
     let args = opened_map(keys, node, &args_of(step), &step.args)?;
     Ok(RequestedStep { args, ..step.clone() })
+}
+
+/// Opens the arguments of a template's steps. Those whose key is missing stay sealed.
+pub fn open_template(keys: Option<&KeyRing>, template: &mut TemplateSpec) {
+    for step in &mut template.steps {
+        if let Ok(opened) = opened_step(keys, Binding::SHARED.node, step) {
+            *step = opened;
+        }
+    }
 }
 
 /// Splits a sealed secret into its key name and payload; `None` for other values.

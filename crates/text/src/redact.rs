@@ -1,6 +1,11 @@
-//! Removes the logins and queries of URLs from a text.
+//! Removes the logins and queries of URLs from a text, and the secrets in the URLs of conductors.
 
 const MASK: &str = "******";
+
+/// In a conductor's URL, a node's id, a separator and a secret follow each of these.
+const SECRET_PATHS: [&str; 5] =
+    ["/v1/config-drives/", "/v1/boot-media/", "/v1/deploy-isos/", "/v1/booted/", "/v1/started/"];
+const NODE_ID_BYTES: usize = 36;
 
 /// The text without the login and the query of any URL in it.
 #[must_use]
@@ -23,10 +28,25 @@ fn urls(list: &str) -> impl Iterator<Item = &str> {
 
 fn word(word: &str) -> String {
     let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
-    let rest = without_login(rest);
+    let rest = without_path_secret(without_login(rest));
     let Some((place, query)) = rest.split_once('?') else { return format!("{scheme}://{rest}") };
     let secret = query.trim_end_matches(|it: char| !it.is_alphanumeric() && !"*=%-_".contains(it));
     format!("{scheme}://{place}?{MASK}{}", &query[secret.len()..])
+}
+
+fn without_path_secret(mut place: String) -> String {
+    let end_of_id =
+        SECRET_PATHS.iter().find_map(|it| Some(place.find(it)? + it.len() + NODE_ID_BYTES));
+    if let Some(at) = end_of_id
+        && let Some(rest) = place.get(at..).and_then(|it| it.strip_prefix(['/', '_']))
+    {
+        let bytes =
+            rest.find(|it: char| !it.is_ascii_hexdigit() && it != '-').unwrap_or(rest.len());
+        if bytes >= 32 {
+            place.replace_range(at + 1..=at + bytes, MASK);
+        }
+    }
+    place
 }
 
 /// An address, with or without a scheme, without its login.
@@ -52,6 +72,26 @@ pub fn markup(markup: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn conductors_url_loses_its_secret() {
+        let node = "0b5c3a1e-7e0f-4c55-9d0b-6f1f6c1d2e3f";
+        let token = "11111111-2222-4333-8444-555555555555";
+        for (place, secret, end) in [
+            (format!("config-drives/{node}/"), token, ".img"),
+            (format!("boot-media/{node}/"), token, "/boot.iso"),
+            (format!("deploy-isos/{node}_"), &token.replace('-', ""), ".iso"),
+        ] {
+            let message =
+                |secret| format!("cannot mount 'http://c1:6387/v1/{place}{secret}{end}': 500");
+            assert_eq!(super::text(&message(secret)), message(super::MASK));
+        }
+        for public in
+            [format!("http://c1/v1/deploy-isos/{node}.iso"), "http://c1/v1/booted/ü".to_owned()]
+        {
+            assert_eq!(super::text(&public), public);
+        }
+    }
+
     #[test]
     fn markup_keeps_its_delimiters() {
         for (given, expected) in [

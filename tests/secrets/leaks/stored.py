@@ -103,6 +103,12 @@ def _request(cluster: Cluster, origin: Origin, place: str, planted: markers.Mark
     return f"--image={image} --checksum={sums} --deploy-steps={cluster.write('input/steps.json', json.dumps(steps))}"
 
 
+def _leaves(value: object) -> list[str]:
+    if isinstance(value, dict | list):
+        return [leaf for it in (value.values() if isinstance(value, dict) else value) for leaf in _leaves(it)]
+    return [str(value)]
+
+
 def _plant_others(cluster: Cluster, origin: Origin, planted: markers.Markers) -> None:
     def marker(place: str) -> str:
         return planted.new(place, SEALED)
@@ -116,6 +122,10 @@ def _plant_others(cluster: Cluster, origin: Origin, planted: markers.Markers) ->
         body = {"interface": interface, "step": step, "args": args}
         name = f"CUSTOM_{number}"
         cluster.rest("POST", "/v1/deploy_templates", {"name": name, "steps": [body | {"priority": 50}]})
+        for path, value in ("/extra/rack", "r1"), ("/steps/0/priority", 51):
+            cluster.rest("PATCH", f"/v1/deploy_templates/{name}", [{"op": "add", "path": path, "value": value}])
+        kept = cluster.cli("deploy-template", "show", name, "--output=json")
+        check(all(text in str(kept) for text in _leaves(args)), f"a patch has changed the arguments of {name}: {kept}")
         if interface != "deploy":
             cluster.rest("POST", "/v1/runbooks", {"name": name, "steps": [body | {"order": 1}]})
     ramdisk = origin.url("/files/ramdisk", marker("query in driver_info"), marker("login in driver_info"))

@@ -4,9 +4,10 @@
 //! about this data, so that a snapshot and its events give the same state.
 
 use crate::machine::State;
+use crate::machine::record::data::protects_disks;
 use crate::model::FeatureLevel;
 use crate::model::node::{Node, Step};
-use crate::model::tenure::{Item, Label, Party, Tenure};
+use crate::model::tenure::{Item, Label, Tenure};
 
 pub(super) const LAST: FeatureLevel = FeatureLevel(8);
 
@@ -16,10 +17,15 @@ pub(super) fn convert(state: &mut State) {
         let data = data_of(state, node);
         let is_staged = node.machine.staged.is_some() || node.is_staging();
         let staged = is_staged.then(|| Tenure::of(&node.spec).of_owner());
+        let may_have_kept = node.deployment.is_none()
+            && protects_disks(&node.spec)
+            && !state.tenures(node).history.is_empty();
         let record = &mut state.records[&id];
         let tenures = &mut record.parts_mut().tenures;
         tenures.set(Item::Data, data);
         tenures.staged = staged;
+        tenures.protected = if may_have_kept { Tenure::UNKNOWN.into() } else { Label::default() };
+        tenures.uncleaned = Label::default();
         record.shrink();
     }
 }
@@ -35,7 +41,7 @@ fn data_of(state: &State, node: &Node) -> Label {
     all.extend(tenures.label(&Item::Disks).iter().cloned());
     if !is_erased && !tenures.history.is_empty() {
         // The node has changed hands, and the earlier tenant is not on record.
-        all.push(Tenure { tenant: Party::Unknown, owner: Party::Unknown });
+        all.push(Tenure::UNKNOWN);
     } else if !is_erased && all.is_empty() {
         all.push(Tenure::of(&node.spec).of_owner());
     }

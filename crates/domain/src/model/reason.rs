@@ -111,9 +111,17 @@ reasons! {
     /// The step needs a deployment, but the node has none.
     DeploymentMissing = "DEPLOYMENT_MISSING",
         "Deploy again. If the error persists, report a bug.";
-    /// The agent found other disks than the operation's preview has shown, or a used disk that the cleaning has missed.
+    /// The agent found other disks than the operation's preview has shown.
     DisksChanged = "DISKS_CHANGED",
         "Repeat the `--dry-run`, which now shows the current disks.";
+    /// A disk with contents has appeared after the erasure, so a tenant could read them.
+    UncleanedDisk = "UNCLEANED_DISK",
+        "To erase the disk, clean the node again, or undeploy it if a deployment has failed. To pass \
+         the contents on, add the disk to `properties.skip_block_devices`.";
+    /// Another disk has the image's partition ids, or a config drive, and could pass for the new system.
+    ConflictingDisk = "CONFLICTING_DISK",
+        "Remove the disk in the message, or erase its partition table. A cleaning does that, unless \
+         the disk is protected.";
     /// Cleaning found fewer disks than the machine had, or than its BMC lists.
     DisksMissing = "DISKS_MISSING",
         "Check the disks and the ramdisk's drivers. If disks were removed or replaced, inspect \

@@ -136,6 +136,7 @@ impl Party {
 
 impl Tenure {
     pub(crate) const SITE: Self = Self { tenant: Party::Site, owner: Party::Site };
+    pub(crate) const UNKNOWN: Self = Self { tenant: Party::Unknown, owner: Party::Unknown };
 
     pub(crate) fn of(spec: &NodeSpec) -> Self {
         Self { tenant: Party::named(spec.tenant()), owner: Party::named(&spec.owner) }

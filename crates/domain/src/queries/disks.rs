@@ -42,11 +42,10 @@ pub fn check_config_drives(state: &State, node: &Node, others: &[Disk]) -> Resul
     };
     let message = format!(
         "disk {} has an old config drive, from which the new system could take its name and keys; \
-         nothing was written. Remove that partition or the disk, clean the node, or protect the disk \
-         to accept that",
+         nothing was written. To accept that, protect the disk",
         found.disk
     );
-    Err(Problem::new(Reason::AmbiguousRootDevice, message))
+    Err(Problem::new(Reason::ConflictingDisk, message))
 }
 
 /// The node's disks, as agents have seen them.

@@ -2,10 +2,12 @@
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{FieldChange, ProvisionState, Step};
+use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
 
+use crate::node_record::observe;
 use crate::world::{World, deployment};
 
 /// Runs an order to its end, and returns whether it has erased all data.
@@ -95,4 +97,63 @@ fn node_without_automated_cleaning_is_never_erased() {
         lease(&mut world, lessee);
         assert!(!erases(&mut world, deploy()) && !erases(&mut world, ProvisionVerb::Undeploy));
     }
+}
+
+fn protect(world: &mut World, entries: Option<serde_json::Value>) {
+    world.update(FieldChange::PropertiesKey("skip_block_devices".to_owned(), entries)).unwrap();
+}
+
+#[test]
+fn lifted_protection_exposes_the_data_of_the_disks_last_tenant() {
+    for (next, is_lifted, is_erased) in
+        [("b", false, false), ("b", true, true), ("", true, true), ("a", true, false)]
+    {
+        let mut world = World::available();
+        protect(&mut world, Some(json!([{"serial": "DATA"}])));
+        lease(&mut world, "a");
+        assert!(erases(&mut world, deploy()));
+        lease(&mut world, "");
+        assert!(erases(&mut world, ProvisionVerb::Undeploy));
+        if is_lifted {
+            protect(&mut world, None);
+        }
+        lease(&mut world, next);
+        assert_eq!(erases(&mut world, deploy()), is_erased, "{next} {is_lifted}");
+    }
+}
+
+#[test]
+fn data_that_was_not_cleaned_counts_again_after_the_next_cleaning() {
+    for is_cleaned in [false, true] {
+        let mut world = World::available();
+        lease(&mut world, "a");
+        erases(&mut world, deploy());
+        world.update(FieldChange::AutomatedClean(Some(false))).unwrap();
+        erases(&mut world, ProvisionVerb::Undeploy);
+        world.update(FieldChange::AutomatedClean(None)).unwrap();
+        if is_cleaned {
+            world.verb(ProvisionVerb::Manage).unwrap();
+            world.settle();
+            erases(&mut world, ProvisionVerb::Provide);
+        }
+        lease(&mut world, "b");
+        assert_eq!(erases(&mut world, deploy()), is_cleaned);
+    }
+}
+
+#[test]
+fn added_disk_is_the_owners_and_opens_no_rebuild_to_the_next_one() {
+    let mut world = World::available();
+    world.update(FieldChange::Owner("one".to_owned())).unwrap();
+    world.verb(deploy()).unwrap();
+    world.begin(Step::Deploy);
+    observe(&mut world, Observation::UsedDiskAdded);
+    world.settle();
+    world.update(FieldChange::Owner("two".to_owned())).unwrap();
+    let mut reset = Terms::default();
+    reset.reset.extend([Part::ConfigDrive, Part::DeploySteps, Part::Options]);
+    let verb = ProvisionVerb::Rebuild(Some(Box::new(deployment())));
+    let order = CommandBody::Provision { node: world.subject, expected_version: None, verb };
+    let refusal = world.send(order.with_terms(reset)).unwrap_err().to_string();
+    assert!(refusal.contains("earlier tenant's data"), "{refusal}");
 }

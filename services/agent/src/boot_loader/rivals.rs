@@ -63,11 +63,10 @@ impl Rivals {
         let Some(copy) = self.0.iter().find(|it| it.has_any(&signatures)) else { return Ok(()) };
         let message = format!(
             "disk {} has the same partition ids as the image, so the machine could boot or mount \
-             either; nothing was written. Remove that disk, erase its partition table, or use \
-             another image. A cleaning erases it, unless it is protected",
+             either; nothing was written",
             copy.surveyed.disk
         );
-        Err(Problem::new(Reason::AmbiguousRootDevice, message))
+        Err(Problem::new(Reason::ConflictingDisk, message))
     }
 
     /// `replaced` are indexes in the survey.

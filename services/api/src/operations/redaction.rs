@@ -8,10 +8,10 @@
 use std::sync::LazyLock;
 
 use bessemer_access::{Role, Who};
-use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::RequestedStep;
 use bessemer_domain::model::template::Template;
 use bessemer_proto::{FILE_DESCRIPTOR_SET, v1};
-use bessemer_secrets::{KeyRing, opened_step};
+use bessemer_secrets::{KeyRing, open_template};
 use bessemer_wire::mask::{self, MASK};
 use bessemer_wire::{ApiError, Failure, event, redact, template};
 use prost::Name;
@@ -82,13 +82,12 @@ impl Clearance {
     /// A template. Only admins, who send it back, see the secrets in its steps' arguments.
     pub(crate) fn template(self, keys: Option<&KeyRing>, stored: &Template) -> v1::Template {
         let mut shown = stored.clone();
-        for step in &mut shown.spec.steps {
-            let opened = opened_step(keys, NodeId::new(uuid::Uuid::nil()), step);
-            step.args = match opened {
-                Ok(opened) if self == Self::Records => opened.args,
-                Ok(opened) => mask::masked(&opened.args),
-                Err(_) => mask::masked(&step.args),
-            };
+        open_template(keys, &mut shown.spec);
+        let is_sealed =
+            |it: &RequestedStep| json!(it.args).to_string().contains(mask::SEALED_PREFIX);
+        for step in shown.spec.steps.iter_mut().filter(|it| self != Self::Records || is_sealed(it))
+        {
+            step.args = mask::masked(&step.args);
         }
         template::to_proto(&shown)
     }

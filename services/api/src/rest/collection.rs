@@ -9,6 +9,7 @@ use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::resource::{Edit, Resource as StoredResource, Spec};
 use bessemer_domain::{CommandBody, State};
+use bessemer_secrets::KeyRing;
 use bessemer_wire::{ApiError, ErrorCode};
 use uuid::Uuid;
 
@@ -58,6 +59,9 @@ pub(super) trait Collection: Sized + 'static {
 
     /// Restores to a patched spec what was hidden from the caller.
     fn keep_hidden(_view: View<'_, '_>, _found: &Item<Self>, _patched: &mut Self::Spec) {}
+
+    /// Opens the sealed values that a patch may send back, because a request cannot bring them sealed.
+    fn open(_keys: Option<&KeyRing>, _stored: &mut Self::Spec) {}
 
     /// The command for a write that counts although it changes no value.
     fn repeated_write(_patch: &Patch, _item: &Item<Self>) -> Option<CommandBody> {
@@ -342,7 +346,8 @@ async fn rewrite_once<C: Collection>(
         return Ok(id.into());
     }
     let state = rest.api.state(Freshness::Any).await?;
-    let found = find_seen::<C>(asked, &state, reference)?;
+    let found = &mut find_seen::<C>(asked, &state, reference)?.clone();
+    C::open(asked.keys.as_ref(), &mut found.spec);
     C::check_change(&state, &found.spec, "update")?;
     let context = Context { state: &state, asked };
     // Include fields of later microversions, so that an older client preserves them.

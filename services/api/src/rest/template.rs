@@ -6,6 +6,7 @@ use bessemer_domain::model::node::Trait;
 use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
+use bessemer_secrets::{KeyRing, open_template};
 use bessemer_wire::{ApiError, mask, template};
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ use super::collection::{Collection, Test};
 use super::fault::Fault;
 use super::node::steps::{requested, steps_of};
 use super::query::Query;
-use super::resource::{Field, Resource};
+use super::resource::{Context, Field, Resource};
 use super::shown::{FieldValue, text, texts};
 use super::value::{self, Fields};
 
@@ -36,9 +37,7 @@ const DEPLOY_TEMPLATE: Resource<Template> = Resource::new(
         F::new("name", DEPLOY_TEMPLATES_SINCE, |it, _| it.spec.name.as_str().into())
             .summary()
             .settable(),
-        F::new("steps", DEPLOY_TEMPLATES_SINCE, |it, _| steps(&it.spec).into())
-            .unsortable()
-            .settable(),
+        F::new("steps", DEPLOY_TEMPLATES_SINCE, shown_steps).unsortable().settable(),
         F::new("extra", DEPLOY_TEMPLATES_SINCE, |it, _| FieldValue::Object(&it.spec.extra))
             .unsortable()
             .settable(),
@@ -54,7 +53,7 @@ const RUNBOOK: Resource<Template> = Resource::new(
         F::uuid(RUNBOOKS_SINCE),
         F::new("name", RUNBOOKS_SINCE, |it, _| it.spec.name.as_str().into()).summary().settable(),
         F::new("description", RUNBOOKS_SINCE, |it, _| text(&it.spec.description)).settable(),
-        F::new("steps", RUNBOOKS_SINCE, |it, _| steps(&it.spec).into()).unsortable().settable(),
+        F::new("steps", RUNBOOKS_SINCE, shown_steps).unsortable().settable(),
         F::new("public", RUNBOOKS_SINCE, |it, _| it.spec.public.unwrap_or(true).into()).settable(),
         F::new("disable_ramdisk", RUNBOOKS_SINCE, |_, _| false.into()).settable(),
         F::new("owner", RUNBOOKS_SINCE, |it, _| text(&it.spec.owner)).settable(),
@@ -69,6 +68,27 @@ const RUNBOOK: Resource<Template> = Resource::new(
     ],
     |it| it.id.to_string(),
 );
+
+fn shown_steps<'a>(template: &'a Template, context: &Context<'_>) -> FieldValue<'a> {
+    let mut spec = template.spec.clone();
+    open_template(context.asked.keys.as_ref(), &mut spec);
+    steps(&spec).into()
+}
+
+/// Gives a step its secrets back if the client has left its arguments as they were shown.
+fn with_secrets(given: &[Value], found: Option<&TemplateSpec>) -> Vec<Value> {
+    let restore = |mut step: Value| {
+        let mut stored = found.iter().flat_map(|it| &it.steps).filter(|it| {
+            step["step"] == it.by_interface().1 && step["args"] == json!(mask::masked(&it.args))
+        });
+        // Several such steps may differ in their secrets.
+        if let (Some(own), None) = (stored.next(), stored.next()) {
+            step["args"] = json!(own.args);
+        }
+        step
+    };
+    given.iter().cloned().map(restore).collect()
+}
 
 fn steps(spec: &TemplateSpec) -> Value {
     let is_runbook = spec.kind == TemplateKind::Runbook;
@@ -112,6 +132,10 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
     const SINCE: u16 = if IS_RUNBOOK { RUNBOOKS_SINCE } else { DEPLOY_TEMPLATES_SINCE };
     const WRITES_ARE_405: bool = true;
 
+    fn open(keys: Option<&KeyRing>, stored: &mut TemplateSpec) {
+        open_template(keys, stored);
+    }
+
     /// Before runbooks had traits, their names had to be traits.
     fn check_new(fields: &Fields, asked: &RequestContext) -> Result<(), Fault> {
         if asked.version.0 < RUNBOOK_TRAITS_SINCE {
@@ -142,7 +166,7 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
             }
             owner.clear();
         }
-        let given = steps_of("steps", fields.get("steps"))?;
+        let given = &with_secrets(steps_of("steps", fields.get("steps"))?, found);
         let (orders, steps) = match found.filter(|found| steps(found) == *fields.get("steps")) {
             // The client sent the steps back unchanged, with their secrets masked.
             Some(found) => (found.orders.clone(), template::spec_to_proto(found).steps),

@@ -120,7 +120,7 @@ fn check_late_disks(
         "disk {disk} has appeared after the erasure, and has contents; clean the node again. For a \
          disk that is slow to appear, raise properties.disk_wait_seconds"
     );
-    Err(Failure::new(Reason::DisksChanged, message))
+    Err(Failure::new(Reason::UncleanedDisk, message))
 }
 
 /// While this warning stands, `abort` does not return to the system.

@@ -151,8 +151,8 @@ async fn used_disk_that_appears_after_the_cleaning_reaches_no_lessee() {
         "node deploy n --image file://{} --root-device serial=SYSTEM --wait",
         image.display()
     );
-    site.fails(&order, &["DISKS_CHANGED", "serial LATE", "undeploy"]).await;
-    site.fails(&order, &["DISKS_CHANGED"]).await;
+    site.fails(&order, &["UNCLEANED_DISK", "serial LATE", "undeploy"]).await;
+    site.fails(&order, &["UNCLEANED_DISK"]).await;
     assert!(has_secret());
     site.succeeds("node undeploy n --wait").await;
     site.succeeds(&order).await;

@@ -301,9 +301,10 @@ impl Situation {
             self.cluster.expect(set(None));
             let node = self.cluster.node();
             if node.power.state != Some(PowerState::On) && node.management.virtual_media.is_none() {
+                self.oracle.cleaned();
+                self.oracle.uncleaned.append(&mut self.oracle.remains);
                 self.oracle.disks.clear();
                 self.oracle.written.clear();
-                self.oracle.remains.clear();
             }
             return Some(());
         }
@@ -356,7 +357,10 @@ impl Situation {
             self.cluster.complete(&step);
             if step == Step::EraseDevices {
                 self.oracle.remains.clear();
+                self.oracle.uncleaned.clear();
                 self.oracle.written.clear();
+            } else if step == Step::EraseDevicesMetadata {
+                self.oracle.remains.append(&mut self.oracle.uncleaned);
             }
             // The caller of a finished deployment or adoption answers for all disks.
             let ends = [ProvisionState::Active, ProvisionState::Available];

@@ -50,6 +50,10 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
             data[1] = json!(roles(tenants, oracle.projects));
         }
     }
+    // Only a cleaning reads this label, so it is enough to know whether there is one.
+    if let Some(uncleaned) = record.get_mut("uncleaned") {
+        *uncleaned = json!(true);
+    }
     let ids = [node.deployment.as_deref(), state.system(node).map(|it| it.deployment)];
     let step = node.current_step().map(|it| (it.0.kind, it.1, it.2.status == StepStatus::Pending));
     let job = node.allocation.and_then(|it| state.allocation(it)).map(|it| &it.spec.owner);

@@ -67,6 +67,8 @@ pub(super) struct Oracle {
     pub(super) disks: Marks,
     /// The tenants whose bytes are still on the disks after an erasure of metadata.
     pub(super) remains: BTreeSet<Party>,
+    /// The tenants whose bytes were passed on without a cleaning. They remain after the next one.
+    pub(super) uncleaned: BTreeSet<Party>,
     /// Those of `disks` that were really written, since the last full erasure.
     pub(super) written: Marks,
 }

@@ -37,7 +37,7 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
         Observation::OtherConfigDrives(disks) => {
             events.extend(warn(Topic::ConfigDrive, other_config_drives(disks)));
         }
-        Observation::UsedDiskAdded => events.extend(data_of_site(state, node)),
+        Observation::UsedDiskAdded => events.extend(data_of_owner(state, node)),
         Observation::SourceChecksum(checksum) => {
             let is_new = state.source_checksum(node.id).is_none();
             events.extend(is_new.then(|| Event::SourceResolved { checksum: checksum.clone() }));
@@ -102,10 +102,11 @@ fn warning(state: &State, node: &Node, topic: Topic, message: Option<String>) ->
     is_new.then_some(Event::WarningChanged { topic, message })
 }
 
-/// Like the data on the disks of a new node, that of an added disk is the site's.
-fn data_of_site(state: &State, node: &Node) -> Option<Event> {
-    let is_new = state.label(node, &Item::Data).iter().all(|it| *it != Tenure::SITE);
-    is_new.then(|| Event::NodeLabelled { items: vec![Item::Data], tenure: Some(Tenure::SITE) })
+/// Like the data on the disks of a new node, that of an added disk is the owner's.
+fn data_of_owner(state: &State, node: &Node) -> Option<Event> {
+    let owner = Tenure::of(&node.spec).of_owner();
+    let is_new = state.label(node, &Item::Data).iter().all(|it| *it != owner);
+    is_new.then(|| Event::NodeLabelled { items: vec![Item::Data], tenure: Some(owner) })
 }
 
 fn other_config_drives(disks: &[Disk]) -> Option<String> {

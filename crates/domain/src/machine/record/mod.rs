@@ -9,7 +9,7 @@ pub(crate) mod agent;
 pub(crate) mod bmc;
 mod boot_settings;
 mod change;
-mod data;
+pub(crate) mod data;
 pub(crate) mod deployment;
 pub(crate) mod disks;
 mod erasure;

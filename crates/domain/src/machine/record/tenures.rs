@@ -37,6 +37,12 @@ pub(crate) struct Tenures {
     /// The tenure of the last staged image, until a deployment uses it or all data is erased.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) staged: Option<Tenure>,
+    /// The data that a full erasure has left on protected disks, until the next system has them.
+    #[serde(skip_serializing_if = "Label::is_empty")]
+    pub(crate) protected: Label,
+    /// The data that was passed on without a cleaning, until the next one.
+    #[serde(skip_serializing_if = "Label::is_empty")]
+    pub(crate) uncleaned: Label,
 }
 
 fn to_pairs<S: Serializer>(labels: &BTreeMap<Item, Label>, to: S) -> Result<S::Ok, S::Error> {

@@ -312,7 +312,7 @@ fn check_source(source: &str) -> Result<String, Invalid> {
     }
 }
 
-/// Rejects a URL that contains a password, because history would keep it.
+/// Rejects a URL that contains a password, because a machine or a cache would keep it in the clear.
 pub(super) fn refuse_password(field: &'static str, url: &str) -> Result<(), Invalid> {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
@@ -320,7 +320,7 @@ pub(super) fn refuse_password(field: &'static str, url: &str) -> Result<(), Inva
         Some((user, host)) if user.contains(':') => Err(Invalid::new(
             field,
             host,
-            "holds a password, which history would keep; [[http.credentials]] of the image cache are for images' passwords",
+            "holds a password, which is not allowed in this URL; [[http.credentials]] of the image cache are for images' passwords",
         )),
         Some(_) | None => Ok(()),
     }

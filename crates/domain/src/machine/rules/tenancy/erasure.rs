@@ -50,6 +50,19 @@ impl State {
         self.deployments(node).next().is_some() && self.unrecorded_users(node).is_empty()
     }
 
+    /// Whether the node's deployment has failed on a machine that had no system.
+    fn has_failed_to_install(&self, node: &Node) -> bool {
+        node.provision.state == ProvisionState::DeployFailed && self.installs_first_system(node)
+    }
+
+    /// Whether the node has a deployment that has neither succeeded nor replaces a system.
+    pub(crate) fn installs_first_system(&self, node: &Node) -> bool {
+        node.deployment.is_some()
+            && node.pending_deployment().is_none()
+            && self.system(node).is_none()
+            && !self.replaces_system(node)
+    }
+
     /// A staged image counts, unless the deployment `spec` uses it.
     fn has_foreign_data(&self, node: &Node, user: &Tenure, spec: Option<&DeploymentSpec>) -> bool {
         let tenures = self.tenures(node);
@@ -96,10 +109,10 @@ impl State {
         self.has_foreign_data(node, &user, None) && self.erases_between_tenants(node)
     }
 
-    /// Whether the node's deployment is for a tenant that must not get the site's data.
-    pub(crate) fn withholds_site_data(&self, node: &Node) -> bool {
+    /// Whether the node's deployment is for a tenant that must not get the data of the owner or the site.
+    pub(crate) fn withholds_owners_data(&self, node: &Node) -> bool {
         let Some(deployment) = node.deployment.as_ref() else { return false };
-        self.users_of_system(node, deployment.id).iter().any(|it| is_foreign(&Tenure::SITE, it))
+        self.users_of_system(node, deployment.id).iter().any(Tenure::is_lease)
             && self.erases_between_tenants(node)
     }
 
@@ -110,7 +123,9 @@ impl State {
         };
         let tenures = self.tenures(node);
         !tenures.label(&Item::Data).iter().chain(&tenures.staged).all(is_own)
-            && (awaits_erasure(node) || !self.occupies_disks(node))
+            && (awaits_erasure(node)
+                || !self.occupies_disks(node)
+                || self.has_failed_to_install(node))
             && self.erases_between_tenants(node)
     }
 
@@ -124,7 +139,7 @@ impl State {
         };
         let is_cleaning = node.current_step().is_some_and(|it| it.0.awaits_erasure());
         if spec.installs_system()
-            && is_free(self, node)
+            && (is_free(self, node) || self.has_failed_to_install(node))
             && !is_cleaning
             && users.iter().any(|it| self.has_foreign_data(node, it, Some(spec)))
             && self.erases_between_tenants(node)
