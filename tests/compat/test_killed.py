@@ -50,8 +50,9 @@ class Killed(ReleaseCase):
         cluster = self.cluster
         self.enterContext(origin())
         cluster.start("image-cache")
-        cluster.start("conductor")
+        # First, or a machine that the conductor has just booted would get a second agent.
         cluster.resume_agents(node for name, node in self.nodes().items() if name in self.facts["running"])
+        cluster.start("conductor")
         held = {hold["name"] for hold in cluster.json("cluster", "holds")}
 
         def running():
