@@ -138,7 +138,7 @@ def resize(site: Release) -> None:
 
 def restore(site: Release) -> None:
     """Restores a compressed backup that the chart's schedule has made."""
-    site.cli("cluster", "backup", "plain.backup")
+    site.cli("cluster", "backup", "--compress=false", "plain.backup")
     plain = site.exec("admin-1", "cat", "plain.backup")
     check(NAME in plain and BMC_PASSWORD not in plain, "the BMC's password is not sealed")
     name, backup = await_backup(site), site.processes.dir / "backups"

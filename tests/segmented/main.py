@@ -78,7 +78,7 @@ def settings_survive_restart(site: Site) -> None:
 
 
 def secrets_are_not_in_the_ledger(site: Site) -> None:
-    site.cli("cluster", "backup", "plain.backup")
+    site.cli("cluster", "backup", "--compress=false", "plain.backup")
     site.cli("event", "export", "events.jsonl")
     texts = {name: (site.dir / name).read_text() for name in ("plain.backup", "events.jsonl")}
     texts |= {f"the listing as {it}": site.cli("cluster", "settings", "-o", it) for it in ("table", "json")}

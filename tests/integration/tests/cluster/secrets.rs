@@ -116,7 +116,8 @@ async fn written_files_contain_no_secrets() {
     run(&cluster, &["cluster", "snapshot"]);
     let (export, backup) = (cluster.home().join("export"), cluster.home().join("backup"));
     let mut said = run(&cluster, &["event", "export", &export.display().to_string()]);
-    said += &run(&cluster, &["cluster", "backup", &backup.display().to_string()]);
+    let backup = backup.display().to_string();
+    said += &run(&cluster, &["cluster", "backup", "--compress=false", &backup]);
     said += &run(&cluster, &["event", "verify"]);
     said += &run(&cluster, &["node", "show", NAME, "-o", "json"]);
     said += &run(&cluster, &["node", "history", NAME, "-o", "json"]);

@@ -68,7 +68,7 @@ async fn a_joined_leader_keeps_the_settings_and_a_command_overrides_the_files() 
     let nats = format!("cluster settings nats.url=nats://user:hunter2@{}:4333", site.address(9));
     site.must(1, &nats).await;
     assert!(site.read(2, "nats-login").contains("hunter2"));
-    site.must(1, "cluster backup all").await;
+    site.must(1, "cluster backup all --compress=false").await;
     assert!(!fs::read_to_string(site.path("all")).unwrap().contains("hunter2"));
 }
 
