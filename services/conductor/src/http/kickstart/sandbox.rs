@@ -29,7 +29,8 @@ const CPU_SECONDS: u64 = 5;
 /// Wall-clock timeout, which allows for a busy host.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Instruction limit: a hundred times what a long template needs.
+/// Limit on instructions and on the data that they create: a hundred times what a long template
+/// needs.
 const FUEL: u64 = 1_000_000;
 
 /// Maximum size of a rendered kickstart.
@@ -146,6 +147,9 @@ fn evaluate(job: &Job) -> Result<String, TemplateError> {
     environment.set_syntax(syntax.expect("the delimiters are the default ones"));
     environment.add_filter("quote", quote);
     let text = environment.render_str(&job.template, Serde(&job.variables)).map_err(|error| {
+        if error.kind() == ErrorKind::OutOfFuel {
+            return TemplateError::TooExpensive;
+        }
         let line = error.line().map_or_else(String::new, |line| format!("line {line}: "));
         let expression = error.range().and_then(|range| job.template.get(range));
         let undefined = expression.filter(|_| error.kind() == ErrorKind::UndefinedError);
@@ -185,7 +189,10 @@ mod tests {
     fn stops_runaway_template() {
         let endless =
             "{% for a in range(9999) %}{% for b in range(9999) %}{% endfor %}{% endfor %}";
-        assert!(of(endless).unwrap_err().contains("fuel"));
+        let hungry = format!("{{% set a = 'aaaaaaaa' %}}{}", "{% set a = a ~ a %}".repeat(40));
+        for template in [endless, &hungry] {
+            assert_eq!(of(template), Err(TemplateError::TooExpensive.to_string()));
+        }
         assert!(of("{{ 'a' * 2000000 }}").unwrap_err().contains("more than"));
     }
 
