@@ -44,7 +44,7 @@ fn run_is_deterministic_for_a_seed() {
 /// The first report of a broken invariant with `sabotage` built in.
 fn found(sabotage: Sabotage) -> Option<Report> {
     // A known seed is tried first, to save minutes.
-    let known = matches!(sabotage, Sabotage::ConductorIgnoresLease).then_some(343);
+    let known = matches!(sabotage, Sabotage::ConductorIgnoresLease).then_some(350);
     known
         .into_iter()
         .chain(0..SEEDS_TO_FIND)

@@ -9,9 +9,14 @@ use bessemer_domain::{CommandBody, Event, SealedEvent, Subject};
 use super::generate;
 use super::run::{Nodes, Role};
 
-/// Only a restore or a conversion records these events, and no command.
-const WITHOUT_COMMAND: [&str; 3] =
-    ["cluster.restored", "cluster.feature_level_raised", "node.held"];
+/// No command records these events. They come from a restore, a conversion or an older version.
+const WITHOUT_COMMAND: [&str; 5] = [
+    "cluster.restored",
+    "cluster.feature_level_raised",
+    "node.held",
+    "node.config_drive_resealed",
+    "rollout.config_drive_resealed",
+];
 
 /// The commands, events, states and ends of steps that have occurred.
 #[derive(Debug, Default)]

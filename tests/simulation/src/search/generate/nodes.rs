@@ -5,6 +5,7 @@ use bessemer_domain::model::network::Vif;
 use bessemer_domain::model::node::{
     BootInterface, BootOnce, DeployInterface, FieldChange, JsonMap, NodeSpec, RaidConfig,
 };
+use bessemer_domain::model::order::Terms;
 use bessemer_domain::{CommandBody, Subject};
 use serde_json::{Value, json};
 
@@ -70,7 +71,9 @@ pub(super) fn create(run: &mut Run) {
     let ports = ports(run, run.slot);
     let name = Some(name(&format!("n{}", run.slot)));
     let node = run.node_id();
-    if run.request(CommandBody::CreateNode { node, name, spec: Box::new(spec), ports }) {
+    let create = CommandBody::CreateNode { node, name, spec: Box::new(spec), ports };
+    let terms = Terms { has_system: run.chance(5), ..Terms::default() };
+    if run.request(create.with_terms(terms)) {
         wire_ports(run);
     }
 }

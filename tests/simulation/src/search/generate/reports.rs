@@ -169,12 +169,13 @@ pub(super) fn record_machine(run: &mut Run) {
     if run.verified_machine(&node).is_err() {
         return;
     }
-    let fact = match run.rng.u32(..8) {
+    let fact = match run.rng.u32(..9) {
         0 => MachineFact::Identity(run.machines[machine].reported_identity()),
         1 => MachineFact::BootToken(run.uuid().to_string()),
         2 => MachineFact::BootMode(run.machines[machine].boot_mode, BootChangeCause::Observed),
         3 => MachineFact::SecureBoot(run.chance(50), cause),
         4 => MachineFact::Model(MachineModel { vendor: "Acme".to_owned(), ..Default::default() }),
+        5 => MachineFact::BootTokenRequired(run.chance(50)),
         _ => MachineFact::EarlyBoot(run.pick(&[EarlyBoot::Started, EarlyBoot::PoweredOn])),
     };
     let epoch = epoch(run, &node);
