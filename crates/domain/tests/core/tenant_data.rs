@@ -90,6 +90,25 @@ fn rebuild_for_the_next_lessee_needs_a_hand_over() {
 }
 
 #[test]
+fn system_that_was_adopted_for_a_lessee_opens_no_rebuild_to_the_owner() {
+    let mut world = World::available();
+    erases(&mut world, deploy());
+    erases(&mut world, ProvisionVerb::Undeploy);
+    lease(&mut world, "a");
+    for verb in [ProvisionVerb::Manage, ProvisionVerb::Adopt(Box::new(deployment()))] {
+        world.verb(verb).unwrap();
+        world.settle();
+    }
+    lease(&mut world, "");
+    let mut reset = Terms::default();
+    reset.reset.extend([Part::ConfigDrive, Part::DeploySteps, Part::Options]);
+    let verb = ProvisionVerb::Rebuild(Some(Box::new(deployment())));
+    let order = CommandBody::Provision { node: world.subject, expected_version: None, verb };
+    let refusal = world.send(order.with_terms(reset)).unwrap_err().to_string();
+    assert!(refusal.contains("earlier tenant's data"), "{refusal}");
+}
+
+#[test]
 fn node_without_automated_cleaning_is_never_erased() {
     let mut world = World::available();
     world.update(FieldChange::AutomatedClean(Some(false))).unwrap();

@@ -158,8 +158,11 @@ impl State {
         let present = Label::from(Tenure::of(&node.spec));
         let inherited = terms.labels.as_ref().map(|it| &it.system).filter(|it| !it.is_empty());
         let systems = self.deployments(node).map(|id| self.label(node, &Item::System(id)));
-        let known: Vec<_> =
-            systems.chain([self.label(node, &Item::Data)]).flat_map(Label::iter).collect();
+        let mut known: Vec<_> = systems.flat_map(Label::iter).collect();
+        // A lessee's system has all disks, whoever had them before its adoption.
+        if !known.iter().any(|it| it.is_lease()) {
+            known.extend(self.label(node, &Item::Data).iter());
+        }
         let mut users = inherited.unwrap_or(&present).iter().map(|it| self.served(node, it));
         if users.all(|user| known.iter().any(|it| !is_foreign(it, &user))) {
             return Ok(());
