@@ -64,6 +64,8 @@ pub(super) struct Machine {
     pub(super) has_hidden_volume: bool,
     /// Whether the system is still the adopted one, whose disk nobody has recorded.
     pub(super) is_adopted: bool,
+    /// Whether no agent has seen the disk that `serial` protects on an adopted machine.
+    is_protected_disk_unseen: bool,
     /// The slots and generations of the media that an agent has seen, and that left with data.
     pub(super) left_with_data: BTreeSet<(usize, u8)>,
 }
@@ -99,6 +101,7 @@ impl Machine {
             most_filled: 0,
             has_hidden_volume: false,
             is_adopted: world.is_adopted,
+            is_protected_disk_unseen: world.is_adopted && world.protection == Protection::Serial,
             left_with_data: BTreeSet::new(),
         };
         for (slot, gib) in world.sizes.into_iter().enumerate().filter(|it| it.1 > 0) {
@@ -127,6 +130,15 @@ impl Machine {
             let lost = self.generations[slot] - u8::from(visible.contains(&slot));
             lost > u8::from(world.protection == Protection::Serial && slot == 1)
         })
+    }
+
+    fn shows_protected_disk(&self) -> bool {
+        self.slots[1].is_some_and(|it| it.generation == 0 && it.is_visible)
+    }
+
+    /// Whether the protected disk is gone before an agent could look for the adopted system on it.
+    pub(super) fn has_lost_unseen_protected_disk(&self) -> bool {
+        self.is_adopted && self.is_protected_disk_unseen && !self.shows_protected_disk()
     }
 
     pub(super) fn at(&self, slot: usize) -> Medium {
@@ -234,6 +246,7 @@ impl Machine {
 
     pub(super) fn boot_agent(&mut self, world: &World) {
         self.slots.iter_mut().flatten().for_each(|it| it.was_seen |= it.is_visible);
+        self.is_protected_disk_unseen &= !self.shows_protected_disk();
         self.most_filled = self.most_filled.max(self.filled(world));
         self.has_hidden_volume |= self.hides_volume(world);
     }

@@ -150,6 +150,10 @@ impl Oracle<'_> {
         let is_doubtful = self.is_protection_unclear()
             && (!machine.had_system || self.world.protection == Protection::VolumeName);
         let is_doubtful = is_doubtful || self.may_have_lost_adopted_disk();
+        // Only a blank disk can have taken the place of that one.
+        let is_doubtful = is_doubtful
+            || (machine.has_lost_unseen_protected_disk()
+                && machine.media().any(|it| it.1.is_visible && it.1.content == Content::Blank));
         let succeeds = self.choice_of_ironic(order, named).is_some_and(is_lossless);
         require(!(succeeds && self.is_whole()) || is_doubtful, "a deployment is refused needlessly")
     }

@@ -226,6 +226,10 @@ impl Oracle {
         if gives_system && (self.remains.remove(SITE) | self.remains.remove(old.tenant)) {
             self.remains.insert(new.tenant);
         }
+        // The first owner may find the site's bytes, so they are its own from then on.
+        if old.owner == SITE && self.remains.remove(SITE) {
+            self.remains.insert(new.owner);
+        }
         for value in self.values.values_mut() {
             let is_attached = [Kind::Vlan, Kind::Vif, Kind::Volume].contains(&value.kind);
             let is_left =
@@ -279,9 +283,9 @@ impl Oracle {
                 }
             }
         }
-        if self.remains.remove(old.tenant) {
-            self.remains.insert(new.tenant);
-        }
+        let heirs = [(old.tenant, new.tenant), (old.owner, new.owner)];
+        let heir = |party: &Party| heirs.iter().find(|it| it.0 == *party).map_or(*party, |it| it.1);
+        self.remains = self.remains.iter().map(heir).collect();
         self.projects = to;
     }
 }
