@@ -75,6 +75,7 @@ suite qualify-bmcs full-7 nothing "\`qualify\`: the levels read and boot on reco
 suite qualify full-7 programs "\`qualify\`: consent, failures and interrupts" "tests/qualify/run consent failures odd-bmc timeout old-mirror interrupts"
 suite qualify-vm full-7 programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network proxy-and-console large-sectors"
 suite baselines full-7 programs "firmware drift and rollouts of runbooks on sushy-tools, with a killed leader and conductor" tests/baselines/run
+suite shutdown full-7 programs "virtual machine: unsynced data survives a rollout, \`apply\` and an undeployment" tests/shutdown/run
 suite bmc-requests full-7 programs "the Redfish requests of a deployment, beside a real Ironic" tests/ironic/run-bmc-requests
 
 # Booting.

@@ -51,6 +51,13 @@ class System:
         """Handles a request to power off or restart."""
         self.power_off()
 
+    def reset(self, kind: str) -> None:
+        """Handles a `ResetType`. A graceful one takes effect at once, whatever the machine runs."""
+        if kind not in ("On", "ForceOn"):
+            self.cut_power()
+        if kind not in ("ForceOff", "GracefulShutdown"):
+            self.power_on()
+
     def properties(self) -> Json:
         """Returns properties to merge into the system's resource, such as `UUID`."""
         return {}
@@ -189,10 +196,7 @@ class Service(Generic[AnySystem]):
                 system.boot |= {key.removeprefix(OVERRIDE): value for key, value in body.get("Boot", {}).items()}
                 return True
             if (method, path) == ("POST", f"{SYSTEMS}/{name}/Actions/ComputerSystem.Reset"):
-                if body["ResetType"] not in ("On", "ForceOn"):
-                    system.cut_power()
-                if body["ResetType"] not in ("ForceOff", "GracefulShutdown"):
-                    system.power_on()
+                system.reset(body["ResetType"])
                 return True
             for drive in system.media:
                 action = f"{self._media_path(name)}/{drive}/Actions/VirtualMedia"

@@ -1,0 +1,1 @@
+"""Tests that a running system is shut down before its machine loses power."""
