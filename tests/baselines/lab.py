@@ -50,6 +50,8 @@ class Lab(Cluster):
             self.wait_until(partial(web.is_listening, machine.emulator_port), f"the emulator of {name}")
             info = {"redfish_address": machine.url, "redfish_username": USER, "redfish_password": PASSWORD}
             info |= {"redfish_system_id": machine.system, "bmc_apply_timeout": "5"}
+            # The emulator shows no boot progress, so a deployed node's turn lasts this long after its restart.
+            info |= {"boot_seconds": "15"} if self.states[name] != "available" else {}
             info |= {"observe_only": "true"} if self.states[name] == "observed" else {}
             options = [f"--driver-info={key}={value}" for key, value in info.items()]
             options += [f"--trait={RUNBOOK}", f"--extra=rack={name.partition('-')[0]}", "--automated-clean=false"]

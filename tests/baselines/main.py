@@ -12,6 +12,8 @@ from testbed.checks import check, check_contains, run_checks
 
 from .lab import BASELINE, DEFAULT, IMAGE, OLD, WANTED, Lab, check_equal
 from .machine import RESET, UPDATE, Machine
+from .vendors import cases as vendors
+from .vendors.table import restart_table
 
 CASES: list[Callable[[None], None]] = []
 
@@ -209,8 +211,12 @@ def check_stops(lab: Lab, canary: Machine, cause: str) -> None:
 
 
 if __name__ == "__main__":
-    chosen = [it for it in CASES if any(word in it.__name__ for word in sys.argv[1:] or [""])]
+    chosen = [it for it in CASES + vendors.CASES if any(word in it.__name__ for word in sys.argv[1:] or [""])]
     check(chosen, "no case has such a name")
     print(f"sushy-tools {version('sushy-tools')}")
     namespace.enter()
-    run_checks(chosen, None)
+    try:
+        run_checks(chosen, None)
+    finally:
+        if vendors.FINISHED:
+            print(restart_table(vendors.FINISHED))
