@@ -1,18 +1,20 @@
 //! `bessemer firmware`: the fleet's firmware versions and BIOS settings.
 
+use std::time::SystemTime;
+
 use bessemer_domain::model::selector::Selector;
 use bessemer_proto::message;
 use bessemer_proto::v1::{
     DriftGroup, FleetFirmware, GetFleetFirmwareRequest, ModelFirmware, RefreshFirmwareRequest,
 };
-use bessemer_wire::firmware::differences_in_words;
+use bessemer_wire::firmware::{ages_in_words, differences_in_words};
 use clap::Subcommand;
 use futures::{StreamExt, stream};
 use serde_json::json;
 
 use crate::commands::node::selection::{SelectedNodes, Selection};
 use crate::failure::Failure;
-use crate::output::{Format, Table, escaped, json, print};
+use crate::output::{Format, Table, escaped, json, print, quantity};
 use crate::session::Session;
 
 /// The most nodes that a row names, unless the output is wide.
@@ -75,6 +77,9 @@ impl Status {
         if groups().next().is_some() {
             print(&format!("\n{}", drift(&fleet, session.format == Format::Wide).render()))?;
         }
+        if session.format == Format::Wide {
+            print(&format!("\n{}", readings(&fleet).render()))?;
+        }
         let count = |of: fn(&ModelFirmware) -> u32| fleet.models.iter().map(of).sum::<u32>();
         let compared: usize = groups().map(|it| it.nodes.len()).sum();
         let total = count(|it| it.node_count);
@@ -100,22 +105,36 @@ fn name_of(model: &ModelFirmware) -> String {
 }
 
 fn versions(fleet: &FleetFirmware) -> Table {
-    let mut table = Table::new(["MODEL", "COMPONENT", "VERSION", "NODES"]);
+    let mut table = Table::new(["MODEL", "COMPONENT", "VERSION", "NODES", "READ"]);
     for model in &fleet.models {
+        let ages = ages_in_words(model, None, SystemTime::now());
         for it in &model.versions {
             let count = it.node_count.to_string();
-            table.row(vec![name_of(model), it.component.clone(), it.version.clone(), count]);
+            table.row(vec![
+                name_of(model),
+                it.component.clone(),
+                it.version.clone(),
+                count,
+                ages.clone(),
+            ]);
         }
         if model.unread_count > 0 {
             let count = model.unread_count.to_string();
-            table.row(vec![name_of(model), String::new(), "(not read)".to_owned(), count]);
+            table.row(vec![
+                name_of(model),
+                String::new(),
+                "(not read)".to_owned(),
+                count,
+                String::new(),
+            ]);
         }
     }
     table
 }
 
 fn drift(fleet: &FleetFirmware, is_wide: bool) -> Table {
-    let mut table = Table::new(["MODEL", "BASELINE", "DRIFT", "COUNT", "NODES", "DIFFERENCES"]);
+    let mut table =
+        Table::new(["MODEL", "BASELINE", "DRIFT", "COUNT", "NODES", "READ", "DIFFERENCES"]);
     for model in &fleet.models {
         for group @ DriftGroup { baseline, drift, nodes, .. } in &model.groups {
             let named = if is_wide { nodes.len() } else { nodes.len().min(NAMED_MAX) };
@@ -126,9 +145,19 @@ fn drift(fleet: &FleetFirmware, is_wide: bool) -> Table {
                 drift.clone(),
                 nodes.len().to_string(),
                 nodes[..named].join(",") + more,
+                ages_in_words(model, Some(group), SystemTime::now()),
                 differences_in_words(group).join("; "),
             ]);
         }
+    }
+    table
+}
+
+fn readings(fleet: &FleetFirmware) -> Table {
+    let mut table = Table::new(["NODE", "READ", "STALE"]);
+    for it in fleet.models.iter().flat_map(|it| &it.readings) {
+        let age = quantity::age(it.read_at.as_ref(), SystemTime::now());
+        table.row(vec![it.node.clone(), age, if it.stale { "yes" } else { "no" }.to_owned()]);
     }
     table
 }

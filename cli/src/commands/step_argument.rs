@@ -3,58 +3,27 @@
 use std::str::FromStr;
 
 use bessemer_proto::v1::RequestedStep;
-use serde::Deserialize;
 
-use crate::arguments::{ArgumentError, list, to_struct};
+use crate::arguments::{ArgumentError, list};
+use crate::files::steps;
 
-/// Requested steps, in Ironic's format.
+/// Requested steps, and the `order` of each if they have one.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct RequestedSteps(pub Vec<RequestedStep>);
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Given {
-    #[serde(default)]
-    interface: String,
-    step: String,
-    #[serde(default)]
-    args: serde_json::Map<String, serde_json::Value>,
-    /// The API decides whether this is required.
-    priority: Option<u32>,
-    #[serde(default)]
-    limit_seconds: u64,
-}
+pub(crate) struct RequestedSteps(pub Vec<RequestedStep>, pub Vec<u32>);
 
 impl FromStr for RequestedSteps {
     type Err = ArgumentError;
 
     fn from_str(text: &str) -> Result<Self, ArgumentError> {
-        let steps: Vec<Given> = list(text, "steps, each with the key `step`")?;
-        Ok(Self(steps.into_iter().map(Given::into_proto).collect()))
-    }
-}
-
-impl Given {
-    fn into_proto(self) -> RequestedStep {
-        RequestedStep {
-            interface: self.interface,
-            step: self.step,
-            args: (!self.args.is_empty()).then(|| to_struct(&self.args)),
-            priority: self.priority,
-            limit_seconds: self.limit_seconds,
-        }
+        let what = "steps, each with the key `step`";
+        let read = steps::read("steps", list(text, what)?)?;
+        Ok(Self(read.steps, read.orders))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn wrong_type_is_refused_with_its_step_and_field() {
-        let error = "[{step: a}, {step: b, priority: '50'}]".parse::<RequestedSteps>().unwrap_err();
-        assert!(error.to_string().contains("[1].priority: "), "{error}");
-    }
 
     #[test]
     fn parses_inline_list_or_file() {
@@ -74,10 +43,23 @@ mod tests {
     }
 
     #[test]
+    fn a_version_is_text_as_it_was_typed() {
+        for version in ["2.4", "2.10", "2.0", "7", "007", "1e3"] {
+            let text = format!(
+                "[{{step: firmware.update, args: {{settings: [{{version: {version}}}]}}}}]"
+            );
+            let step = text.parse::<RequestedSteps>().unwrap().0.remove(0);
+            let args = bessemer_wire::json::from_proto("args", step.args.as_ref()).unwrap();
+            assert_eq!(args["settings"][0]["version"], version);
+        }
+    }
+
+    #[test]
     fn rejects_invalid_steps() {
         for (text, said) in [
-            (r#"[{"priority": 1}]"#, "missing field `step`"),
-            (r#"[{"step": "a", "priority": 1, "arguments": {}}]"#, "unknown field `arguments`"),
+            (r#"[{"priority": 1}]"#, "steps[0].step is required"),
+            ("[{step: a}, {step: b, priority: high}]", "steps[1].priority"),
+            (r#"[{"step": "a", "priority": 1, "arguments": {}}]"#, "steps[0].arguments"),
             ("steps.yaml", "cannot be read"),
         ] {
             let error = text.parse::<RequestedSteps>().unwrap_err();

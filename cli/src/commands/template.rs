@@ -93,7 +93,7 @@ pub(crate) enum TemplateCommand {
 pub(crate) struct Fields {
     /// A trait, such as `CUSTOM_BURN_IN`
     name: String,
-    /// A list of {step, args, priority, limit_seconds} as JSON or YAML, or a file with it
+    /// A list of {interface, step, args, priority or order, limit_seconds} as JSON or YAML, or a file with it
     #[arg(long, value_name = "FILE|JSON")]
     steps: RequestedSteps,
     /// Free-form description.
@@ -147,6 +147,7 @@ impl Fields {
             name: self.name,
             description: self.description,
             steps: self.steps.0,
+            orders: self.steps.1,
             traits: self.traits,
             owner: self.owner,
             extra: object(&self.extra),

@@ -8,3 +8,4 @@ pub(crate) mod ironic_config;
 pub(crate) mod join_token;
 pub(crate) mod manifests;
 pub(crate) mod sample;
+pub(crate) mod steps;

@@ -65,7 +65,11 @@ fn reading(number: u32) -> Firmware {
     firmware.bios.insert("AssetTag".to_owned(), format!("A{number:06}").into());
     let names = (2..COMPONENTS).map(|it| format!("Backplane controller {it}"));
     let names = names.chain(["bios".to_owned(), format!("nic:{number:012}")]);
-    firmware.components.extend(names.map(|name| FirmwareComponent { name, version: "1.0".into() }));
+    firmware.components.extend(names.map(|name| FirmwareComponent {
+        name,
+        version: "1.0".into(),
+        ..Default::default()
+    }));
     firmware
 }
 
@@ -125,7 +129,7 @@ fn main() -> Result<()> {
             conductor: conductor.clone(),
             incarnation,
             recorded: None,
-            firmware: Box::new(reading(number)),
+            firmware: Some(Box::new(reading(number))),
         };
         let (bytes, took) = time(|| cluster.apply(command));
         event_bytes += bytes?;

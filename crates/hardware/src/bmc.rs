@@ -7,8 +7,8 @@ use futures::future::BoxFuture;
 
 use crate::{
     BootMode, Disk, Firmware, FirmwareChange, FirmwareFile, HardwareError, HealthReport, Inventory,
-    SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Update, Upkeep, Volume,
-    WantedVolume,
+    PendingSettings, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Traces, Update,
+    UpdateRules, Upkeep, Volume, WantedVolume, Written,
 };
 
 /// The device for a machine's next boot.
@@ -149,6 +149,12 @@ pub trait Bmc: Debug + Send + Sync {
         entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>>;
 
+    /// Sends the request of [`Self::shut_down`], and does not wait. After an error, the operating
+    /// system may not have been asked.
+    fn request_shutdown<'a>(&'a self, entitled: FenceCheck<'a>) -> Outcome<'a, ()> {
+        self.shut_down(entitled)
+    }
+
     /// Sends a non-maskable interrupt to a running machine. This is not idempotent.
     fn inject_nmi<'a>(
         &'a self,
@@ -172,9 +178,13 @@ pub trait Bmc: Debug + Send + Sync {
     /// The firmware versions and settings. Read-only, so it needs no claim.
     fn firmware(&self) -> BoxFuture<'_, Result<Firmware, HardwareError>>;
 
-    /// Changes the firmware or its settings. On success an update is installed, while settings show
-    /// only after a restart. An unsupported change returns [`HardwareError::NotSupported`] or the
-    /// BMC's refusal.
+    /// The changes that wait for the next boot. Read-only.
+    fn pending_settings(&self) -> Outcome<'_, PendingSettings> {
+        Box::pin(std::future::ready(Ok(PendingSettings::default())))
+    }
+
+    /// Changes the firmware's settings, which show only after a restart. An unsupported change
+    /// returns [`HardwareError::NotSupported`] or the BMC's refusal.
     fn change_firmware<'a>(
         &'a self,
         change: FirmwareChange<'a>,
@@ -226,31 +236,63 @@ pub trait Bmc: Debug + Send + Sync {
         Box::pin(std::future::ready(Ok(HealthReport::default())))
     }
 
-    /// Has the BMC fetch and install a firmware image. Unlike [`FirmwareChange::Update`], it
-    /// returns when only a restart is missing.
-    fn update_firmware<'a>(
-        &'a self,
-        component: &'a str,
-        url: &'a str,
-        entitled: FenceCheck<'a>,
-    ) -> Outcome<'a, Update> {
-        let change = self.change_firmware(FirmwareChange::Update { component, url }, entitled);
-        Box::pin(async { change.await.map(|()| Update::Done) })
+    /// The rules for the order and the activation of firmware images. Read-only.
+    fn update_rules(&self) -> Outcome<'_, UpdateRules> {
+        Box::pin(std::future::ready(Ok(UpdateRules::STANDARD)))
     }
 
-    /// Sends the image itself, after [`Update::NeedsUpload`].
+    /// The marks of the updates so far. Read-only.
+    fn update_traces(&self) -> Outcome<'_, Traces> {
+        Box::pin(std::future::ready(Ok(Traces::default())))
+    }
+
+    /// An update that has started since `before`, and has not failed. Read-only.
+    fn find_update<'a>(&'a self, _before: &'a Traces) -> Outcome<'a, Option<Update>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// Has the BMC fetch a firmware image from an `http://` or `https://` URL, and returns as soon
+    /// as it has accepted that. If it lists no such component, the image determines the target.
+    /// This is not idempotent.
+    fn update_firmware<'a>(
+        &'a self,
+        _component: &'a str,
+        _url: &'a str,
+        _entitled: FenceCheck<'a>,
+    ) -> Outcome<'a, Update> {
+        unsupported("update firmware")
+    }
+
+    /// Sends the image itself, after [`Update::NeedsUpload`] with `form`. This is not idempotent.
     fn upload_firmware<'a>(
         &'a self,
         _component: &'a str,
+        _form: usize,
         _file: FirmwareFile,
         _entitled: FenceCheck<'a>,
-    ) -> Outcome<'a, Option<StagedTask>> {
+    ) -> Outcome<'a, Update> {
         unsupported("upload firmware")
     }
 
-    /// Waits for a task after the machine was restarted. Read-only.
-    fn wait_for<'a>(&'a self, _task: &'a StagedTask) -> Outcome<'a, ()> {
+    /// Waits until the BMC has written the image of [`Update::Started`], or needs a restart to go
+    /// on. `before` precedes the request. Read-only.
+    fn follow_update<'a>(
+        &'a self,
+        _task: Option<&'a str>,
+        _before: &'a Traces,
+    ) -> Outcome<'a, Written> {
+        Box::pin(std::future::ready(Ok(Written::default())))
+    }
+
+    /// Waits for a task after the machine was restarted. Returns whether the BMC reports its
+    /// success; one that has only disappeared does not. Read-only.
+    fn wait_for<'a>(&'a self, _task: &'a StagedTask) -> Outcome<'a, bool> {
         unsupported("run tasks")
+    }
+
+    /// Whether the BMC offers [`Upkeep::CyclePower`]. Read-only.
+    fn can_cycle_power(&self) -> Outcome<'_, bool> {
+        Box::pin(std::future::ready(Ok(false)))
     }
 
     /// The volumes of all RAID controllers. Read-only.
@@ -299,11 +341,6 @@ pub trait Bmc: Debug + Send + Sync {
         _operation: Subscriptions<'a>,
     ) -> Outcome<'a, serde_json::Value> {
         unsupported("manage event subscriptions")
-    }
-
-    /// The version of a component, named as for an update. `None` if it is not reported.
-    fn firmware_version<'a>(&'a self, component: &'a str) -> Outcome<'a, Option<String>> {
-        Box::pin(async { Ok(self.firmware().await?.version(component).map(str::to_owned)) })
     }
 
     /// Describes the firmware update in progress, including one that another client started.
@@ -360,7 +397,9 @@ pub trait Bmc: Debug + Send + Sync {
 
     /// The progress of the current boot. Read-only.
     fn boot_status(&self) -> Outcome<'_, crate::BootStatus> {
-        Box::pin(async { Ok(crate::BootStatus { is_on: self.is_on().await?, stage: None }) })
+        Box::pin(async {
+            Ok(crate::BootStatus { is_on: self.is_on().await?, ..Default::default() })
+        })
     }
 
     /// The operations that the BMC advertises, as in [`crate::redfish::Probe`]. By default, only
@@ -372,12 +411,6 @@ pub trait Bmc: Debug + Send + Sync {
     /// Whether a virtual drive holds a medium; `None` if the machine boots from none. Read-only.
     fn has_medium(&self) -> Outcome<'_, Option<bool>> {
         Box::pin(std::future::ready(Ok(None)))
-    }
-
-    /// Whether the BMC has reported an update or a task as successful since the previous call. One
-    /// that has only disappeared was not.
-    fn take_task_success(&self) -> bool {
-        false
     }
 
     /// As [`Self::serial_console`], but also by a way on which the user can reach the BMC's own

@@ -1,7 +1,8 @@
-//! Firmware versions and settings, and changes to them.
+//! Firmware versions and settings, and changes to the settings.
 
-use futures::stream::BoxStream;
 use serde_json::{Map, Value};
+
+use crate::component::{Component, select};
 
 /// A machine's firmware, as its BMC reports it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -10,47 +11,36 @@ pub struct Firmware {
     pub bios: Map<String, Value>,
     /// Whether Secure Boot is enabled; `None` if it is not reported.
     pub secure_boot: Option<bool>,
-    /// Component names and versions.
-    pub components: Vec<(String, String)>,
+    /// Each instance that has a version.
+    pub components: Vec<Component>,
 }
-
-/// Words in the id or name of an image that is not the running one.
-pub(crate) const SPARE_WORDS: [&str; 7] =
-    ["previous", "backup", "golden", "staging", "pending", "redundant", "available"];
 
 impl Firmware {
-    /// The version of the component with this name, in any case.
+    /// The instances that a name, a slot or an id selects.
     #[must_use]
-    pub fn version(&self, name: &str) -> Option<&str> {
-        let exact = self.components.iter().find(|it| it.0 == name);
-        let found =
-            exact.or_else(|| self.components.iter().find(|it| it.0.eq_ignore_ascii_case(name)));
-        found.map(|it| it.1.as_str()).filter(|version| !version.is_empty())
-    }
-
-    /// The components, without backup and pending images.
-    pub fn running(&self) -> impl Iterator<Item = &(String, String)> {
-        let is_spare = |name: String| SPARE_WORDS.iter().any(|word| name.contains(word));
-        self.components.iter().filter(move |it| !is_spare(it.0.to_ascii_lowercase()))
+    pub fn select(&self, name: &str) -> Vec<&Component> {
+        select(&self.components, name)
     }
 }
 
-/// A firmware change. All except an update take effect at the next boot.
+/// The changes that wait for the next boot.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PendingSettings {
+    /// Some BMCs list every setting, and others only those that were changed.
+    pub bios: Map<String, Value>,
+    /// Whether the running system was booted with another state of Secure Boot than is set.
+    pub has_secure_boot: bool,
+}
+
+/// A change of settings, which takes effect at the next boot.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum FirmwareChange<'a> {
-    /// Changes these BIOS settings.
+    /// Changes these BIOS settings, and replaces their pending values.
     Bios(&'a Map<String, Value>),
     /// Resets the BIOS to its factory defaults.
     ResetBios,
     /// Enables or disables Secure Boot.
     SecureBoot(bool),
-    /// Installs an image, which the BMC fetches from a URL.
-    Update {
-        /// The BMC's name for the component. If it is unknown, the image determines the target.
-        component: &'a str,
-        /// `http://` or `https://`.
-        url: &'a str,
-    },
 }
 
 /// A task of the BMC that ends only after the machine has restarted.
@@ -84,31 +74,6 @@ impl StagedTask {
     }
 }
 
-/// The state of a firmware update that the BMC was asked for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Update {
-    /// The image is installed.
-    Done,
-    /// The image will be installed when the machine restarts.
-    Staged(StagedTask),
-    /// Nothing was done: the BMC cannot fetch the URL, but accepts an upload.
-    NeedsUpload,
-}
-
-/// A firmware image to upload.
-pub struct FirmwareFile {
-    /// The file name, from which some BMCs infer the format.
-    pub name: String,
-    pub size_bytes: u64,
-    pub content: BoxStream<'static, std::io::Result<Vec<u8>>>,
-}
-
-impl std::fmt::Debug for FirmwareFile {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FirmwareFile").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
 /// An operation on the BMC itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Upkeep {
@@ -116,6 +81,8 @@ pub enum Upkeep {
     ClearJobs,
     /// Restarts the BMC, and waits until it is back.
     Restart,
+    /// Removes all power from a machine that is off, also the BMC's, and waits until that is back.
+    CyclePower,
 }
 
 /// An operation on the subscriptions by which a BMC sends its events to a URL.

@@ -8,6 +8,7 @@
 
 mod address;
 mod bmc;
+mod component;
 mod console;
 mod driver_info;
 mod error;
@@ -24,16 +25,17 @@ pub mod redfish;
 mod scope;
 mod ssh;
 mod system;
+mod update;
 
 pub use address::check_address;
 pub use bmc::{Bmc, BootDevice, FenceCheck, Indicator, NetworkProtocol, unclaimed};
+pub use component::{Component, Role};
 pub use console::SerialConsole;
 pub use error::HardwareError;
-pub use firmware::{
-    Firmware, FirmwareChange, FirmwareFile, StagedTask, Subscriptions, Update, Upkeep,
-};
+pub use firmware::{Firmware, FirmwareChange, PendingSettings, StagedTask, Subscriptions, Upkeep};
 pub use health::{Health, HealthReport, LogEntry, Sensor};
 pub use inventory::{Disk, Interface, Inventory, Summary};
 pub use raid::{Condition, StorageListing, Volume, WantedVolume};
 pub use scope::{Exchange, Scope};
-pub use system::{BootMode, BootModes, BootStatus, SystemInfo};
+pub use system::{BootMode, BootModes, BootPhase, BootStatus, SystemInfo};
+pub use update::{Activation, FirmwareFile, Progress, Traces, Update, UpdateRules, Written};

@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value};
 
-use crate::HardwareError;
 use crate::driver_info::{text, wrong};
+use crate::{HardwareError, UpdateRules};
 
 /// The behaviour of a family of BMCs.
 #[derive(Debug)]
@@ -40,11 +40,31 @@ pub(crate) struct Profile {
     pub(crate) needs_volume_name: bool,
     /// Some models give `CapacityBytes` in MiB.
     pub(crate) may_count_mib: bool,
+    /// The order of firmware images, and their activation.
+    pub(crate) updates: UpdateRules,
+    /// The parameters with which firmware is sent.
+    pub(crate) update_dialect: UpdateDialect,
     /// The command that attaches an SSH session to the serial console. Empty if none is needed.
     pub(crate) ssh_console: Option<&'static str>,
     /// The port for that, if it is not the BMC's usual SSH port.
     pub(crate) ssh_console_port: Option<u64>,
 }
+
+/// The parameters that a vendor's own clients send with a firmware image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UpdateDialect {
+    Standard,
+    /// No target, and the apply time `OnReset`. With `Immediate`, an iDRAC restarts the server.
+    Dell,
+    /// Only cards and drives are targets.
+    Hpe,
+    /// An upload has a target, an apply time, and flags that keep the configuration.
+    Supermicro,
+}
+
+/// Source: dell/iDRAC-Redfish-Scripting, `FirmwareUpdateLocalRepoREDFISH.py`.
+const DELL_UPDATES: UpdateRules =
+    UpdateRules { bmc_restarts_itself: true, logic_goes_alone: true, ..UpdateRules::STANDARD };
 
 const STANDARD: Profile = Profile {
     name: "standard",
@@ -62,18 +82,21 @@ const STANDARD: Profile = Profile {
     ipmi_uefi_disk: 0x08,
     needs_volume_name: false,
     may_count_mib: false,
+    updates: UpdateRules::STANDARD,
+    update_dialect: UpdateDialect::Standard,
     ssh_console: None,
     ssh_console_port: None,
 };
 
 /// The first entry that matches applies.
 const PROFILES: &[Profile] = &[
-    // Source: bmcweb, `virtual_media.hpp`. It comes first because Supermicro and NVIDIA ship it
-    // under their own names.
+    // Source: bmcweb, `virtual_media.hpp`; phosphor-bmc-code-mgmt, `bios_device.cpp`. It comes
+    // first because Supermicro and NVIDIA ship it under their own names.
     Profile {
         name: "openbmc",
         manager_model: Some("openbmc"),
         needs_https_media: true,
+        updates: UpdateRules { bios_needs_power_off: true, ..UpdateRules::STANDARD },
         ssh_console: Some(""),
         ssh_console_port: Some(2200),
         ..STANDARD
@@ -84,6 +107,8 @@ const PROFILES: &[Profile] = &[
         name: "dell",
         vendors: &["dell"],
         firmware_majors: &["6", "7"],
+        updates: DELL_UPDATES,
+        update_dialect: UpdateDialect::Dell,
         has_dell_jobs: true,
         ssh_console: Some("console com2"),
         ..STANDARD
@@ -94,6 +119,8 @@ const PROFILES: &[Profile] = &[
         name: "dell-oem",
         vendors: &["dell"],
         boots_cd_by_dell_import: true,
+        updates: DELL_UPDATES,
+        update_dialect: UpdateDialect::Dell,
         has_dell_jobs: true,
         ssh_console: Some("console com2"),
         ..STANDARD
@@ -117,9 +144,22 @@ const PROFILES: &[Profile] = &[
         ssh_console: Some("connect host"),
         ..STANDARD
     },
-    // Source: HPE's iLO scripting and command line guide.
-    Profile { name: "hpe", vendors: &["hpe", "hp"], ssh_console: Some("vsp"), ..STANDARD },
-    // Sources: sushy, `system.py`; Supermicro FAQ 25559.
+    // Sources: HPE's iLO scripting and command line guide; HPEDevCom/redfishdocs,
+    // `updateService.md`.
+    Profile {
+        name: "hpe",
+        vendors: &["hpe", "hp"],
+        updates: UpdateRules {
+            bmc_restarts_itself: true,
+            bmc_goes_last: true,
+            ..UpdateRules::STANDARD
+        },
+        update_dialect: UpdateDialect::Hpe,
+        ssh_console: Some("vsp"),
+        ..STANDARD
+    },
+    // Sources: sushy, `system.py`; Supermicro FAQ 25559; NVIDIA/libredfish, `supermicro.rs`. None
+    // says that a system keeps running while its BIOS is written.
     Profile {
         name: "supermicro",
         vendors: &["supermicro"],
@@ -127,6 +167,12 @@ const PROFILES: &[Profile] = &[
         cd_sources: &["UsbCd", "Cd"],
         needs_full_boot_request: true,
         ipmi_uefi_disk: 0x24,
+        updates: UpdateRules {
+            bmc_restarts_itself: true,
+            bios_needs_power_off: true,
+            ..UpdateRules::STANDARD
+        },
+        update_dialect: UpdateDialect::Supermicro,
         ssh_console: Some("start /system1/sol1"),
         ..STANDARD
     },

@@ -31,6 +31,19 @@ pub struct BootStatus {
     pub is_on: bool,
     /// Redfish's name for the latest stage, such as `MemoryInitializationStarted`.
     pub stage: Option<String>,
+    /// The software that runs, from that stage or from the vendor's own. `None` if neither tells.
+    pub phase: Option<BootPhase>,
+}
+
+/// The part of a boot that a machine is in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BootPhase {
+    /// The firmware tests the machine, applies changes or shows its menu.
+    Firmware,
+    /// The firmware has finished. Many BMCs report nothing later.
+    Loader,
+    /// An operating system runs.
+    System,
 }
 
 /// A BMC's report of its boot modes.

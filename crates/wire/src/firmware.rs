@@ -1,20 +1,28 @@
 //! Firmware of machines.
 
+use std::time::SystemTime;
+
 use bessemer_domain::model::baseline::Difference;
-use bessemer_domain::model::firmware_values::FirmwareItem;
+use bessemer_domain::model::firmware_values::{FirmwareItem, FirmwareValues};
 use bessemer_domain::model::node::{Firmware, Node};
 use bessemer_domain::queries::firmware::{Comparison, ModelFirmware};
 use bessemer_domain::{Revision, Timestamp};
 use bessemer_proto::{message, v1};
 
-use crate::{json, time};
+use crate::{json, quantity, time};
 
-/// The firmware as a message, with the time and revision of its report.
+/// The firmware as a message, with the time and revision of its report. `values` has its last reading.
 #[must_use]
-pub fn to_proto(firmware: Firmware, at: Timestamp, revision: Revision) -> v1::NodeFirmware {
+pub fn to_proto(
+    firmware: Firmware,
+    at: Timestamp,
+    revision: Revision,
+    values: Option<FirmwareValues<'_>>,
+) -> v1::NodeFirmware {
     let components = firmware.components.into_iter().map(|component| v1::FirmwareComponent {
         name: component.name,
         version: component.version,
+        slots: component.slots,
     });
     v1::NodeFirmware {
         bios: Some(json::stored_to_proto(&firmware.bios)),
@@ -22,6 +30,8 @@ pub fn to_proto(firmware: Firmware, at: Timestamp, revision: Revision) -> v1::No
         components: components.collect(),
         at: Some(time::to_proto(at)),
         revision: revision.0,
+        read_at: Some(time::to_proto(values.map_or(at, |it| it.read_at))),
+        stale: values.is_some_and(|it| it.is_stale),
     }
 }
 
@@ -36,8 +46,18 @@ pub fn model_to_proto(model: String, firmware: ModelFirmware<'_>) -> v1::ModelFi
             node_count: count(nodes)
         })
     };
+    let reading = |(node, at, stale): (&Node, Timestamp, bool)| {
+        message!(v1::FirmwareReading {
+            node: node.label(),
+            read_at: Some(time::to_proto(at)),
+            stale
+        })
+    };
+    let mut readings: Vec<_> = firmware.readings.into_iter().map(reading).collect();
+    readings.sort_unstable_by(|one, other| one.node.cmp(&other.node));
     message!(v1::ModelFirmware {
         model,
+        readings,
         node_count: count(firmware.node_count),
         unread_count: count(firmware.unread_count),
         versions: firmware.versions.into_iter().map(version).collect(),
@@ -52,6 +72,7 @@ fn group_to_proto((comparison, nodes): (Comparison<'_>, Vec<&Node>)) -> v1::Drif
         baseline: comparison.baseline.to_owned(),
         drift: comparison.drift.as_str().to_owned(),
         differences: comparison.differences.into_iter().map(difference_to_proto).collect(),
+        stale: comparison.is_stale,
         nodes
     })
 }
@@ -75,8 +96,31 @@ fn difference_to_proto(difference: Difference) -> v1::FirmwareDifference {
 #[must_use]
 pub fn differences_in_words(group: &v1::DriftGroup) -> Vec<String> {
     let is_unread = |it: &v1::FirmwareDifference| it.found.is_none() && it.wanted.is_some();
-    if group.differences.len() > 1 && group.differences.iter().all(is_unread) {
-        return vec![format!("{} values are unknown", group.differences.len())];
-    }
-    group.differences.iter().map(|it| it.message.clone()).collect()
+    let mut lines = match group.differences.len() {
+        count @ 2.. if group.differences.iter().all(is_unread) => {
+            vec![format!("{count} values are unknown")]
+        }
+        _ => group.differences.iter().map(|it| it.message.clone()).collect(),
+    };
+    lines.extend(group.stale.then(|| "the reading is stale".to_owned()));
+    lines
+}
+
+/// The ages of the newest and the oldest reading among a model's nodes, such as `2m to 3d`. With
+/// `group`, only its nodes count.
+#[must_use]
+pub fn ages_in_words(
+    model: &v1::ModelFirmware,
+    group: Option<&v1::DriftGroup>,
+    now: SystemTime,
+) -> String {
+    let is_member = |it: &&v1::FirmwareReading| {
+        group.is_none_or(|group| group.nodes.binary_search(&it.node).is_ok())
+    };
+    let times = || model.readings.iter().filter(is_member).filter_map(|it| it.read_at.as_ref());
+    let ends = [times().max_by_key(|it| it.seconds), times().min_by_key(|it| it.seconds)];
+    let mut ages: Vec<_> =
+        ends.into_iter().flatten().map(|it| quantity::age(Some(it), now)).collect();
+    ages.dedup();
+    ages.join(" to ")
 }

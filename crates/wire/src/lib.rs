@@ -43,6 +43,7 @@ pub mod source_request;
 pub mod spec;
 pub mod ssh_key;
 pub mod step;
+pub mod step_list;
 pub mod survey;
 pub mod template;
 mod text;

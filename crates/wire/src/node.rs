@@ -251,12 +251,13 @@ pub fn power_target_from_proto(target: i32) -> Result<PowerTarget, Invalid> {
         Ok(v1::PowerTarget::SoftOff) => Ok(PowerTarget::SoftOff),
         Ok(v1::PowerTarget::SoftReboot) => Ok(PowerTarget::SoftReboot),
         Ok(v1::PowerTarget::Nmi) => Ok(PowerTarget::Nmi),
+        Ok(v1::PowerTarget::ShutDown) => Ok(PowerTarget::ShutDown),
         Ok(v1::PowerTarget::Unspecified) => {
-            let reason = "is required: on, off, reboot, soft off, soft reboot or nmi";
+            let reason = "is required: on, off, reboot, soft off, soft reboot, shut down or nmi";
             Err(Invalid::new("target", "", reason))
         }
         Err(_) => {
-            let reason = "is not on, off, reboot, soft off, soft reboot or nmi";
+            let reason = "is not on, off, reboot, soft off, soft reboot, shut down or nmi";
             Err(Invalid::new("target", &target.to_string(), reason))
         }
     }

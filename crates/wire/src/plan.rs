@@ -45,8 +45,11 @@ pub fn clean_steps_from_proto(request: &v1::CleanNodeRequest) -> Result<Vec<Step
     let own = request.clean_steps.iter().map(|name| built_in(name));
     let mut steps = own.collect::<Result<Vec<_>, _>>()?;
     let plugin_steps = step::ordered_from_proto("plugin_steps", &request.plugin_steps)?;
-    check_clean_steps("plugin_steps", &plugin_steps)?;
-    steps.extend(plugin_steps.into_iter().map(Step::asked_for));
+    // Ironic's clients have one list for all steps.
+    let is_built_in = |it: &RequestedStep| it.args.is_empty() && Step::clean_step(&it.step).is_ok();
+    let others: Vec<_> = plugin_steps.iter().filter(|it| !is_built_in(it)).cloned().collect();
+    check_clean_steps("plugin_steps", &others)?;
+    steps.extend(clean_steps_of_runbook(plugin_steps));
     Ok(steps)
 }
 

@@ -117,6 +117,7 @@ fn status(state: &State, rollout: &Rollout) -> v1::RolloutStatus {
         failed_count: count(rollout.failures.len()),
         skipped_count: count(rollout.plan.skipped.len()),
         refusal: String::new(),
+        restarts: Vec::new(),
         missed_count: missed_count(rollout, state.terms_of_rollout(rollout.id)),
         failed_max: count(rollout.spec.limits.failures_max(rollout.plan.nodes.len())),
         waiting_on: rollout::waiting_on(state, rollout).map(|wait| v1::WaitingOn {
@@ -149,6 +150,7 @@ pub fn turn_to_proto(
 ) -> v1::RolloutNode {
     let mut node = node_to_proto(state, item);
     let Some(turns) = state.rollout_turns(rollout.id) else { return node };
+    node.awaits_reading = turns.unread.contains(&item.0);
     if turns.awaits_release(item.0) {
         "waiting".clone_into(&mut node.state);
     } else if turns.dismissed.contains(&item.0) {
@@ -175,6 +177,7 @@ pub fn node_to_proto(state: &State, (id, stage, reason): (NodeId, Stage, &str)) 
         name: name.map(ToString::to_string).unwrap_or_default(),
         state: stage.as_str().to_owned(),
         reason: reason.to_owned(),
+        awaits_reading: false,
     }
 }
 

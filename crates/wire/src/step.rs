@@ -2,8 +2,8 @@
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
-    Argument, ArgumentType, FirmwareStep, JsonMap, OfferedStep, REQUESTED_STEPS_MAX, RaidConfig,
-    RaidKind, RaidLayout, RequestedStep, STEP_LIMIT_SECONDS_MAX, UniversalStep,
+    Argument, ArgumentType, JsonMap, OfferedStep, REQUESTED_STEPS_MAX, RaidConfig, RaidKind,
+    RaidLayout, RequestedStep, STEP_INTERFACES, STEP_LIMIT_SECONDS_MAX, UniversalStep,
 };
 use bessemer_proto::v1;
 
@@ -139,23 +139,20 @@ fn read_raid_config(args: &mut JsonMap) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// The step's name, with its interface where that is not `deploy`.
+/// The step's name, with its interface where that is not `deploy`. A step may also be given as
+/// `interface.step`. The domain decides whether it exists.
 fn name_from_proto(step: &v1::RequestedStep) -> Result<String, Invalid> {
-    let full = format!("{}.{}", step.interface, step.step);
-    if FirmwareStep::is_name(&full) {
-        return Ok(full);
+    let (interface, name) = match step.step.split_once('.') {
+        Some(both) if step.interface.is_empty() && STEP_INTERFACES.contains(&both.0) => both,
+        Some(_) | None => (step.interface.as_str(), step.step.as_str()),
+    };
+    if !interface.is_empty() && !STEP_INTERFACES.contains(&interface) {
+        let reason = format!("is not one of: {}", STEP_INTERFACES.join(", "));
+        return Err(Invalid::new("interface", interface, reason));
     }
     // Universal steps have no interface.
-    let is_universal = UniversalStep::named(&step.step).is_some() && step.interface == "power";
-    if is_universal || ["", INTERFACE].contains(&step.interface.as_str()) {
-        return Ok(step.step.clone());
-    }
-    let reason = format!(
-        "has no step `{}` that can be requested; available besides those of `{INTERFACE}`: {}",
-        step.step,
-        FirmwareStep::NAMES.join(", ")
-    );
-    Err(Invalid::new("interface", &step.interface, reason))
+    let is_bare = ["", INTERFACE].contains(&interface) || UniversalStep::named(name).is_some();
+    Ok(if is_bare { name.to_owned() } else { format!("{interface}.{name}") })
 }
 
 /// A step of a plug-in as a message.
@@ -265,7 +262,7 @@ mod tests {
         let step =
             || v1::RequestedStep { step: "a".into(), priority: Some(90), ..Default::default() };
         let cases = [
-            (v1::RequestedStep { interface: "raid".into(), ..step() }, "deploy_steps[1].interface"),
+            (v1::RequestedStep { interface: "rade".into(), ..step() }, "deploy_steps[1].interface"),
             (v1::RequestedStep { priority: None, ..step() }, "deploy_steps[1].priority"),
         ];
         for (wrong, field) in cases {

@@ -134,6 +134,10 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "rollout.scheduled" => "runbooks and limits recorded".to_owned(),
         "rollout.node_waiting" => format!("node {} waits for its release", text("node")),
         "rollout.node_released" => format!("node {} released", text("node")),
+        "rollout.node_drifted" => format!("node {} has drift after all", text("node")),
+        "node.firmware_confirmed" => "firmware read, and unchanged".to_owned(),
+        "node.firmware_outdated" => "its firmware must be read again".to_owned(),
+        "node.boot_timed" => format!("booted in {} s", data["seconds"]),
         "rollout.node_dismissed" => {
             format!("failed node {} no longer counts: {}", text("node"), text("reason"))
         }

@@ -42,6 +42,18 @@ impl Drop for RetryNote<'_> {
     }
 }
 
+/// See [`ProgressBoard::boot_note`].
+pub(crate) struct BootNote<'a> {
+    board: &'a ProgressBoard,
+    node: NodeId,
+}
+
+impl Drop for BootNote<'_> {
+    fn drop(&mut self) {
+        self.board.note_boot(self.node, None);
+    }
+}
+
 impl ProgressBoard {
     pub(crate) const fn retry_note(&self, node: NodeId) -> RetryNote<'_> {
         RetryNote { board: self, node }
@@ -66,6 +78,12 @@ impl ProgressBoard {
         let boots = &mut self.lock().boots;
         boots.remove(&node);
         boots.extend(summary.map(|summary| (node, summary)));
+    }
+
+    /// Shows `summary` as the progress of a node's boot, until the result is dropped.
+    pub(crate) fn boot_note(&self, node: NodeId, summary: String) -> BootNote<'_> {
+        self.note_boot(node, Some(summary));
+        BootNote { board: self, node }
     }
 
     /// The bytes that a node's step has processed and received, if it reports progress.

@@ -17,15 +17,20 @@ pub(crate) struct Firmware {
 const FIRMWARE: View<NodeFirmware> = View {
     columns: &[],
     name: |it| it.revision.to_string(),
-    fields: |it, _| {
+    fields: |it, now| {
         let secure_boot = match it.secure_boot {
             None => "not reported",
             Some(true) => "on",
             Some(false) => "off",
         };
-        let components = it.components.iter().map(|part| format!("{} {}", part.name, part.version));
+        let components = it.components.iter().map(|part| match part.slots.as_slice() {
+            [] => format!("{} {}", part.name, part.version),
+            slots => format!("{} {} (in {})", part.name, part.version, slots.join(", ")),
+        });
+        let stale = if it.stale { ", and stale" } else { "" };
         vec![
             ("Reported", quantity::instant(it.at.as_ref())),
+            ("Last read", format!("{} ago{stale}", quantity::age(it.read_at.as_ref(), now))),
             ("Components", lines(components)),
             ("Secure boot", secure_boot.to_owned()),
             ("BIOS settings", lines(settings(it))),

@@ -48,6 +48,8 @@ enum Target {
     SoftOff,
     /// Ask the operating system to shut down, then power on.
     SoftReboot,
+    /// Ask the operating system to shut down, and power off after `shutdown_seconds`.
+    ShutDown,
     /// Send a non-maskable interrupt
     Nmi,
 }
@@ -60,6 +62,7 @@ impl Power {
             Target::Reboot => (PowerTarget::Reboot, PowerState::On),
             Target::SoftOff => (PowerTarget::SoftOff, PowerState::Off),
             Target::SoftReboot => (PowerTarget::SoftReboot, PowerState::On),
+            Target::ShutDown => (PowerTarget::ShutDown, PowerState::Off),
             Target::Nmi => (PowerTarget::Nmi, PowerState::On),
         };
         let boot_device = match self.boot_device {

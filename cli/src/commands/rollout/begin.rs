@@ -37,7 +37,7 @@ pub(crate) struct RolloutArguments {
     #[arg(long)]
     rebuild: bool,
     /// Run this runbook, and deploy nothing. Repeatable: each node runs the first that suits its
-    /// traits. Nodes without drift are skipped, and the others are restarted.
+    /// traits. Nodes without drift are skipped. The others are restarted if their steps need that.
     #[arg(long = "runbook", value_name = "NAME|ID")]
     #[arg(conflicts_with_all = ["image", "rebuild", "reset", "node_network_data", "kexec"])]
     runbooks: Vec<String>,
@@ -284,7 +284,10 @@ impl RolloutArguments {
 }
 
 fn pending(plan: &Rollout) -> impl Iterator<Item = &RolloutNode> {
-    plan.status.iter().flat_map(|it| &it.nodes).filter(|it| it.state == "pending")
+    plan.status
+        .iter()
+        .flat_map(|it| &it.nodes)
+        .filter(|it| it.state == "pending" && !it.awaits_reading)
 }
 
 impl Apply {
@@ -345,7 +348,7 @@ impl Apply {
                 return Err(Failure::refused(refusal));
             }
         }
-        let count = status(&plan).pending_count as usize;
+        let count = pending(&plan).count();
         if count > self.max_nodes {
             let message = format!(
                 "the rollout would include {count} machines, more than --max-nodes {}",

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use bessemer_proto::v1::{Rollout, RolloutNode, RolloutSpec};
+use bessemer_proto::v1::{Rollout, RolloutNode, RolloutSpec, TenantRestarts};
 use bessemer_wire::rollout::{conditions_in_words, health_check_in_words};
 
 use super::{label, status};
@@ -143,7 +143,10 @@ fn plan_fields(plan: &Rollout) -> Vec<(&'static str, String)> {
     let RolloutSpec { canary, max_in_flight, max_failed_percent, health_check, runbooks, .. } =
         spec;
     let percent = max_failed_percent.unwrap_or_default();
-    let total = status.pending_count;
+    let unread = status.nodes.iter().filter(|it| it.awaits_reading).count();
+    let total = (status.pending_count as usize).saturating_sub(unread);
+    let unread =
+        if unread > 0 { format!(", {unread} are read again first") } else { String::new() };
     let health = health_check.as_ref().map(health_check_in_words);
     let each = if runbooks.is_empty() { "" } else { " of each model" };
     let (first, fatal) = match canary {
@@ -157,12 +160,17 @@ fn plan_fields(plan: &Rollout) -> Vec<(&'static str, String)> {
     let fail = if status.failed_max == 1 { "machine fails" } else { "machines fail" };
     let done = match (health, runbooks.is_empty()) {
         (health, true) => health.unwrap_or_else(|| "`active`".to_owned()),
-        (None, false) => "its steps have succeeded, and its versions are read back".to_owned(),
+        (None, false) => {
+            "its versions are read back; if deployed, its system has booted".to_owned()
+        }
         (Some(health), false) => format!("its versions are read back; if deployed, {health}"),
     };
-    vec![
+    let mut fields = vec![
         ("Plan", what(plan)),
-        ("Machines", format!("{total} take part, {} are not touched", status.skipped_count)),
+        (
+            "Machines",
+            format!("{total} take part{unread}, {} are not touched", status.skipped_count),
+        ),
         ("At once", [vec![pace], conditions].concat().join("\n")),
         ("Done when", done),
         (
@@ -173,7 +181,24 @@ fn plan_fields(plan: &Rollout) -> Vec<(&'static str, String)> {
             ),
         ),
         ("At worst", format!("{} {fail} before it has stopped", status.failed_max)),
-    ]
+    ];
+    if !runbooks.is_empty() || !status.restarts.is_empty() {
+        fields.insert(2, ("Restarts", restarts(&status.restarts)));
+    }
+    fields
+}
+
+/// Such as `3 running systems: 2 of red, 1 of the site`.
+fn restarts(tenants: &[TenantRestarts]) -> String {
+    let share = |it: &TenantRestarts| {
+        format!("{} of {}", it.count, if it.tenant.is_empty() { "the site" } else { &it.tenant })
+    };
+    let shares = Vec::from_iter(tenants.iter().map(share)).join(", ");
+    match tenants.iter().map(|it| it.count).sum::<u32>() {
+        0 => "no running system".to_owned(),
+        1 => format!("1 running system: {shares}"),
+        count => format!("{count} running systems: {shares}"),
+    }
 }
 
 fn print_nodes(nodes: &[RolloutNode]) -> Result<(), Failure> {

@@ -177,6 +177,8 @@ pub(super) async fn inspect(run: &Run<'_>, server: &Server, services: &Services)
 async fn enroll(run: &Run<'_>, server: &Server, services: &Services) -> Checked<()> {
     let mut driver_info = server.driver_info.clone();
     driver_info.insert(observe_only::KEY.to_owned(), true.into());
+    // The only system that this node deploys is the test system, which has nothing to save.
+    driver_info.insert("shutdown_seconds".to_owned(), 1.into());
     let boot_interface = if run.options.network_boot.is_some() { "ipxe" } else { "" };
     let spec = message!(v1::NodeSpec {
         driver: HardwareType::Redfish.as_str().to_owned(),

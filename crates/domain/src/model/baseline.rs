@@ -4,7 +4,8 @@
 //! because vendors' version strings have no order:
 //!
 //! - `different` if any recorded value differs;
-//! - otherwise `unknown` if any is not recorded, or if the runbook leaves one open or names none;
+//! - otherwise `unknown` if any is not recorded, if the reading is stale, or if the runbook leaves
+//!   a value open or names none;
 //! - otherwise `equal`.
 
 use std::cmp::Reverse;
@@ -12,8 +13,8 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::model::firmware_values::{FirmwareItem, FirmwareValues};
-use crate::model::node::{FirmwareExpectation, FirmwareStep, RequestedStep};
+use crate::model::firmware_values::{FirmwareItem, FirmwareValues, versions_in};
+use crate::model::node::{FirmwareStep, RequestedStep, is_same_version};
 use crate::model::secret::is_bios_password;
 
 /// The result of comparing a machine with a baseline.
@@ -95,8 +96,9 @@ impl Baseline {
                     }
                 }
                 FirmwareStep::Update(images) => {
-                    for (image, it) in images.into_iter().zip(FirmwareExpectation::all_in(step)) {
-                        baseline.set(FirmwareItem::Component(image.component), it.version.into());
+                    for image in images {
+                        baseline
+                            .set(FirmwareItem::Component(image.component), image.version.into());
                     }
                 }
                 FirmwareStep::SetSecureBoot(on) => {
@@ -138,7 +140,20 @@ impl Baseline {
     #[must_use]
     pub fn drift(&self, values: Option<FirmwareValues<'_>>) -> Drift {
         let all = self.wanted.iter().map(|(item, wanted)| compare(item, wanted, values).0);
-        all.min().unwrap_or(Drift::Unknown)
+        let best = if values.is_some_and(|it| it.is_stale) { Drift::Unknown } else { Drift::Equal };
+        all.min().unwrap_or(Drift::Unknown).min(best)
+    }
+
+    /// Whether a value may have to change for which the server is restarted.
+    #[must_use]
+    pub fn needs_restart(&self, values: Option<FirmwareValues<'_>>) -> bool {
+        let is_of_bmc = |item: &FirmwareItem| {
+            matches!(item, FirmwareItem::Component(name)
+                if name.eq_ignore_ascii_case("bmc") || values.is_some_and(|it| it.is_of_bmc(name)))
+        };
+        let current = values.filter(|it| !it.is_stale);
+        let mut others = self.wanted.iter().filter(|it| !is_of_bmc(&it.0));
+        others.any(|(item, wanted)| compare(item, wanted, current).0 != Drift::Equal)
     }
 
     pub(crate) fn different_versions(&self, values: Option<FirmwareValues<'_>>) -> usize {
@@ -173,8 +188,8 @@ fn compare<'a>(
     let is_equal = match (item, wanted, found) {
         _ if wanted == HIDDEN => return (Drift::Unknown, None),
         (_, Value::Null, _) | (_, _, None) => return (Drift::Unknown, found),
-        (FirmwareItem::Component(_), Value::String(wanted), Some(Value::String(found))) => {
-            FirmwareExpectation::is_same_version(wanted, found)
+        (FirmwareItem::Component(_), Value::String(wanted), Some(found)) => {
+            versions_in(found).all(|it| is_same_version(wanted, it))
         }
         (_, _, Some(found)) => typed_like(found, wanted) == *found,
     };
@@ -182,7 +197,10 @@ fn compare<'a>(
 }
 
 fn text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    match value {
+        Value::String(_) | Value::Array(_) => Vec::from_iter(versions_in(value)).join(" and "),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
+    }
 }
 
 /// A wanted BIOS value in the type of the current one. Ironic's clients send every value as a

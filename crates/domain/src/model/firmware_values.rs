@@ -3,8 +3,9 @@
 //! A machine has hundreds of BIOS settings, and nearly all are the same across its model. Machines
 //! with the same setting names therefore share a table, and each keeps only its differences.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,9 @@ use sha2::{Digest, Sha256};
 use crate::model::Timestamp;
 use crate::model::ids::NodeId;
 use crate::model::node::{Firmware, FirmwareComponent};
+
+/// However often the timer reads a machine, it records an unchanged reading only this often.
+pub const CONFIRMATION_PERIOD: Duration = Duration::from_hours(1);
 
 /// A value of a machine's firmware.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,11 +52,18 @@ impl FirmwareItem {
 type Map = BTreeMap<String, Value>;
 
 /// The names are stored. Among a machine's differences, `Null` stands for a value that it lacks.
+/// A component whose instances differ has a list of versions.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Values {
     #[serde(skip_serializing_if = "Map::is_empty")]
     versions: Map,
+    /// The versions by slot and by former name.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    aliases: Map,
+    /// `true` for each name and alias of the BMC's own firmware.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    of_bmc: Map,
     #[serde(skip_serializing_if = "Map::is_empty")]
     settings: Map,
     #[serde(skip_serializing_if = "Value::is_null")]
@@ -61,10 +72,17 @@ struct Values {
 
 impl Values {
     fn of(firmware: &Firmware) -> Self {
-        // Of two components with one name, the first counts.
-        let components = firmware.components.iter().rev().filter(|it| !it.version.is_empty());
+        fn aliases(it: &FirmwareComponent) -> impl Iterator<Item = &String> {
+            it.slots.iter().chain(&it.former_names)
+        }
+        let components = || firmware.components.iter().filter(|it| !it.version.is_empty());
+        let own = components().filter(|it| it.is_bmc).flat_map(|it| aliases(it).chain([&it.name]));
         Self {
-            versions: components.map(|it| (it.name.clone(), it.version.as_str().into())).collect(),
+            versions: by_name(components().map(|it| (&it.name, &it.version))),
+            aliases: by_name(
+                components().flat_map(|it| aliases(it).map(|name| (name, &it.version))),
+            ),
+            of_bmc: own.map(|name| (name.clone(), true.into())).collect(),
             settings: firmware.bios.clone().into_iter().collect(),
             secure_boot: firmware.secure_boot.into(),
         }
@@ -82,10 +100,31 @@ impl Values {
         };
         Self {
             versions: difference(self.versions, &shared.versions),
+            aliases: difference(self.aliases, &shared.aliases),
+            of_bmc: difference(self.of_bmc, &shared.of_bmc),
             settings: difference(self.settings, &shared.settings),
             ..self
         }
     }
+}
+
+/// The distinct versions for each name.
+fn by_name<'a>(pairs: impl Iterator<Item = (&'a String, &'a String)>) -> Map {
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    for (name, version) in pairs {
+        all.entry(name).or_default().insert(version.as_str());
+    }
+    let value = |versions: BTreeSet<&str>| match versions.first() {
+        Some(only) if versions.len() == 1 => Value::from(*only),
+        Some(_) | None => versions.into_iter().collect(),
+    };
+    all.into_iter().map(|(name, versions)| (name.clone(), value(versions))).collect()
+}
+
+/// The versions in a component's value.
+pub(crate) fn versions_in(value: &Value) -> impl Iterator<Item = &str> {
+    let all = value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
+    all.iter().filter_map(Value::as_str)
 }
 
 fn digest(value: &impl Serialize) -> String {
@@ -107,6 +146,10 @@ pub struct FirmwareValues<'a> {
     own: &'a Values,
     /// The time of the record.
     pub at: Timestamp,
+    /// The time of the last reading, which may have found no change.
+    pub read_at: Timestamp,
+    /// Whether the machine is likely to have other values by now.
+    pub is_stale: bool,
 }
 
 fn lookup<'a>(own: &'a Map, shared: &'a Map, name: &str) -> Option<&'a Value> {
@@ -127,7 +170,8 @@ impl<'a> FirmwareValues<'a> {
             FirmwareItem::Setting(name) => lookup(&own.settings, &shared.settings, name),
             FirmwareItem::SecureBoot => Some(&own.secure_boot).filter(|it| !it.is_null()),
             FirmwareItem::Component(name) => {
-                lookup(&own.versions, &shared.versions, name).or_else(|| {
+                let exact = lookup(&own.versions, &shared.versions, name);
+                exact.or_else(|| lookup(&own.aliases, &shared.aliases, name)).or_else(|| {
                     let mut all = merged(&own.versions, &shared.versions);
                     all.find(|it| it.0.eq_ignore_ascii_case(name)).map(|it| it.1)
                 })
@@ -135,18 +179,25 @@ impl<'a> FirmwareValues<'a> {
         }
     }
 
-    /// The name and version of each component.
-    pub fn versions(self) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let all = merged(&self.own.versions, &self.shared.versions);
-        all.filter_map(|(name, version)| Some((name.as_str(), version.as_str()?)))
+    /// Whether the name selects the BMC's own firmware.
+    pub(crate) fn is_of_bmc(self, name: &str) -> bool {
+        let mut names = merged(&self.own.of_bmc, &self.shared.of_bmc);
+        names.any(|it| it.0.eq_ignore_ascii_case(name))
     }
 
-    /// The report that was recorded, without its BIOS registry and its order.
+    /// The name of each component, with each version that its instances have.
+    pub fn versions(self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let all = merged(&self.own.versions, &self.shared.versions);
+        all.flat_map(|(name, found)| versions_in(found).map(move |it| (name.as_str(), it)))
+    }
+
+    /// The report that was recorded, without its BIOS registry, its slots and its order.
     #[must_use]
     pub fn to_firmware(self) -> Firmware {
         let component = |(name, version): (&str, &str)| FirmwareComponent {
             name: name.to_owned(),
             version: version.to_owned(),
+            ..FirmwareComponent::default()
         };
         let settings = merged(&self.own.settings, &self.shared.settings);
         Firmware {
@@ -173,10 +224,16 @@ struct Table {
     node_count: usize,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 struct Entry {
     table: String,
     at: Timestamp,
+    /// The time of a later reading with the same values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    confirmed_at: Option<Timestamp>,
+    /// Whether a system has been removed from the machine since the last reading.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_outdated: bool,
     differences: Values,
 }
 
@@ -188,7 +245,21 @@ impl FirmwareStore {
     pub(crate) fn get(&self, node: NodeId) -> Option<FirmwareValues<'_>> {
         let entry = self.nodes.get(&node)?;
         let shared = &self.tables.get(&entry.table)?.values;
-        Some(FirmwareValues { shared, own: &entry.differences, at: entry.at })
+        let Entry { at, confirmed_at, is_outdated, .. } = **entry;
+        let read_at = confirmed_at.unwrap_or(at);
+        Some(FirmwareValues { shared, own: &entry.differences, at, read_at, is_stale: is_outdated })
+    }
+
+    pub(crate) fn confirm(&mut self, node: NodeId, at: Timestamp) {
+        if let Some(entry) = self.nodes.get_mut(&node).map(Arc::make_mut) {
+            (entry.confirmed_at, entry.is_outdated) = (Some(at), false);
+        }
+    }
+
+    pub(crate) fn outdate(&mut self, node: NodeId) {
+        if let Some(entry) = self.nodes.get_mut(&node).map(Arc::make_mut) {
+            entry.is_outdated = true;
+        }
     }
 
     pub(crate) fn insert(&mut self, node: NodeId, firmware: &Firmware, at: Timestamp) {
@@ -199,7 +270,8 @@ impl FirmwareStore {
         let table = self.tables.entry(key.clone()).or_insert_with(new);
         table.node_count += 1;
         let differences = values.without(&table.values);
-        self.nodes.insert(node, Arc::new(Entry { table: key, at, differences }));
+        let entry = Entry { table: key, at, confirmed_at: None, is_outdated: false, differences };
+        self.nodes.insert(node, Arc::new(entry));
     }
 
     pub(crate) fn remove(&mut self, node: NodeId) {

@@ -17,6 +17,9 @@ impl Checkpoint {
     /// system counts as intact until then.
     pub const CHANGES_VOLUMES: &'static str = "changes_volumes";
 
+    /// The checkpoint that a step records before it sends its first firmware image.
+    pub const SENDS_FIRMWARE: &'static str = "sends_firmware";
+
     /// The checkpoint with which a step starts or restarts the machine.
     pub const RESTART: &'static str = "restart";
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use crate::model::firmware_values::CONFIRMATION_PERIOD;
 use crate::model::ids::NodeId;
 
 /// Whether the node's moment is within `seconds`, which count from the Unix epoch.
@@ -18,6 +19,12 @@ pub fn is_due(node: NodeId, interval: Duration, seconds: &Range<u64>) -> bool {
     let moment = Uuid::new_v5(&node.as_uuid(), b"firmware").as_u64_pair().1 % interval;
     let wait = (moment + interval - seconds.start % interval) % interval;
     seconds.contains(&(seconds.start + wait))
+}
+
+/// Whether the timer records the reading that is due at `second` even if nothing has changed.
+#[must_use]
+pub fn confirms(node: NodeId, interval: Duration, second: u64) -> bool {
+    is_due(node, CONFIRMATION_PERIOD, &(second.saturating_sub(interval.as_secs())..second))
 }
 
 #[cfg(test)]
@@ -36,5 +43,15 @@ mod tests {
             due.iter().for_each(|it| readings[it.0] += 1);
         }
         assert_eq!(readings, vec![1; nodes.len()]);
+    }
+
+    #[test]
+    fn unchanged_readings_are_recorded_at_most_once_an_hour() {
+        let node = NodeId::new(Uuid::from_u128(7));
+        for (minutes, per_day) in [(1, 24), (20, 24), (60, 24), (1440, 1)] {
+            let seconds = (1_800_000_000..1_800_086_400).step_by(minutes * 60);
+            let interval = Duration::from_mins(minutes as u64);
+            assert_eq!(seconds.filter(|it| confirms(node, interval, *it)).count(), per_day);
+        }
     }
 }

@@ -143,7 +143,9 @@ impl Workload {
 /// completes a change after its client has gone, and shows the old state until then. A soft request
 /// mostly waits for the operating system, and a hard one has to interrupt that.
 fn must_finish(running: &Effect, wanted: &Effect) -> bool {
-    let is_soft = |target| [PowerTarget::SoftOff, PowerTarget::SoftReboot].contains(target);
+    let is_soft = |target| {
+        [PowerTarget::SoftOff, PowerTarget::SoftReboot, PowerTarget::ShutDown].contains(target)
+    };
     let is_request = matches!(running, Effect::SetManagement { .. })
         || matches!(running, Effect::SetPower { target, .. } if !is_soft(target));
     is_request && epoch_of_work(running) == epoch_of_work(wanted)
@@ -172,7 +174,7 @@ fn slot_request<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<S
     }
     let (plan, index, planned) = node.current_step()?;
     // These steps only wait: for a person, for the deployed system, or for up to a day for the disks.
-    if matches!(planned.step, Step::Hold(_) | Step::WaitForBoot(_) | Step::EraseDevices)
+    if (planned.step.awaits_system() || matches!(planned.step, Step::Hold(_) | Step::EraseDevices))
         && planned.status != StepStatus::Pending
     {
         return None;

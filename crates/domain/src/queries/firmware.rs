@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::machine::State;
+use crate::model::Timestamp;
 use crate::model::baseline::{Difference, Drift};
 use crate::model::firmware_values::FirmwareItem;
 use crate::model::node::Node;
@@ -18,6 +19,8 @@ pub struct Comparison<'a> {
     pub baseline: &'a str,
     /// The values that are different or unknown.
     pub differences: Vec<Difference>,
+    /// Whether the reading is stale.
+    pub is_stale: bool,
 }
 
 /// The machines of one model.
@@ -27,6 +30,8 @@ pub struct ModelFirmware<'a> {
     pub node_count: usize,
     /// The number of nodes without recorded values.
     pub unread_count: usize,
+    /// The other nodes, with the time of their last reading, and whether that is stale.
+    pub readings: Vec<(&'a Node, Timestamp, bool)>,
     /// The number of nodes for each component and version.
     pub versions: BTreeMap<(&'a str, &'a str), usize>,
     /// The nodes that have a baseline, by their result.
@@ -48,6 +53,7 @@ pub fn by_model<'a>(
         let values = state.firmware_values(node.id);
         model.node_count += 1;
         model.unread_count += usize::from(values.is_none());
+        model.readings.extend(values.map(|it| (node, it.read_at, it.is_stale)));
         let baseline = match runbook {
             Some(it) if it.spec.suits(&node.spec.traits) => runbook.zip(state.baseline(it)),
             Some(_) => None,
@@ -60,8 +66,6 @@ pub fn by_model<'a>(
                 || ["bios", "bmc"].iter().any(|it| it.eq_ignore_ascii_case(name))
                 || baseline.is_some_and(|it| it.1.names(&item()))
         });
-        // The name of a network card has its serial number.
-        versions.iter_mut().filter(|it| it.0.starts_with("nic:")).for_each(|it| it.0 = "nic");
         // Some BMCs list `BIOS` beside the `bios` that every Redfish machine gets.
         versions.sort_by_key(|(name, version)| (name.to_ascii_lowercase(), *version, *name));
         versions.dedup_by(|one, other| one.0.eq_ignore_ascii_case(other.0) && one.1 == other.1);
@@ -71,6 +75,7 @@ pub fn by_model<'a>(
                 drift: baseline.drift(values),
                 baseline: runbook.spec.name.as_str(),
                 differences: baseline.differences(values),
+                is_stale: values.is_some_and(|it| it.is_stale),
             };
             model.comparisons.entry(comparison).or_default().push(node);
         }

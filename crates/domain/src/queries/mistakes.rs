@@ -35,6 +35,7 @@ pub fn of_spec(spec: &NodeSpec) -> Vec<String> {
         spec.erases_shared_file_systems().err(),
         spec.disk_wait().err(),
         spec.boot_time().err(),
+        spec.shutdown_time().err(),
         spec.fast_track().err(),
         spec.kexec().err(),
         spec.kexec_timeout().err(),

@@ -20,5 +20,6 @@ pub mod readiness;
 pub mod rollout;
 pub mod selection;
 pub mod share;
+pub mod shutdown;
 mod unsurveyed;
 pub mod warnings;

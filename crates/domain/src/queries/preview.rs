@@ -13,8 +13,8 @@ use crate::machine::rules::previewed_work::digest as hash;
 use crate::machine::{Command, Event, State, Subject};
 use crate::model::ids::{NodeId, PlanId, RolloutId};
 use crate::model::node::{
-    Deployment, Disk, ImageChecksum, Node, Plan, PlanKind, PowerState, PowerTarget, ResolvedImage,
-    Step,
+    Deployment, Disk, FirmwareStep, ImageChecksum, Node, Plan, PlanKind, PlannedStep, PowerState,
+    PowerTarget, ResolvedImage, Step,
 };
 use crate::model::order::{Expectation, ExpectedOccupant, Part, Terms};
 use crate::model::rollout::{RolloutOptions, RolloutSpec};
@@ -98,7 +98,7 @@ pub fn preview_turn(
 ) -> Result<Preview, Refused> {
     let origin = (PlanId::new(Uuid::nil()), RolloutId::new(Uuid::nil()));
     if let Some(options) = terms.rollout.as_deref().filter(|_| spec.runs_runbooks()) {
-        return preview_runbook(state, origin, options, node);
+        return preview_runbook(state, origin, spec, options, node);
     }
     let mut events = rollout::turn(state, origin, spec, terms, node, false)?;
     network::complete_plans(state, &mut events);
@@ -116,6 +116,7 @@ pub fn preview_turn(
 fn preview_runbook(
     state: &State,
     origin: (PlanId, RolloutId),
+    spec: &RolloutSpec,
     options: &RolloutOptions,
     id: NodeId,
 ) -> Result<Preview, Refused> {
@@ -125,7 +126,8 @@ fn preview_runbook(
     options.check()?;
     let runbooks = Runbooks::new(options);
     let (runbook, baseline) = runbooks.of(node).map_err(skipped)?;
-    let mut events = runbook::order(state, origin, node, runbook, baseline).map_err(skipped)?;
+    let mut events =
+        runbook::order(state, origin, node, (runbook, baseline), spec).map_err(skipped)?;
     network::complete_plans(state, &mut events);
     let mut preview = of_events(state, &events, false)?;
     let differences = baseline.differences(state.firmware_values(id));
@@ -445,7 +447,22 @@ fn boots(node: &Node, plans: &[Plan], is_agent_outdated: bool) -> usize {
                     | Step::Firmware(_)
             )
     };
-    let by_steps = plans.iter().flat_map(|plan| &plan.steps).filter(|it| boots(&it.step)).count();
+    let of_plan = |plan: &Plan| {
+        let own = |(index, it): &(usize, &PlannedStep)| {
+            let is_update = |it: &PlannedStep| {
+                matches!(
+                    it.step.asked().map(FirmwareStep::read),
+                    Some(Ok(Some(FirmwareStep::Update(_))))
+                )
+            };
+            // Each update activates its own images, and settings share the restart of one.
+            let shared = plan.sharing_restart(*index);
+            let is_first = shared.start == *index && !plan.steps[shared].iter().any(is_update);
+            boots(&it.step) && (is_first || is_update(it))
+        };
+        plan.steps.iter().enumerate().filter(own).count()
+    };
+    let by_steps: usize = plans.iter().map(of_plan).sum();
     let by_request = node.power.request.as_ref().is_some_and(|request| {
         matches!(request.target, PowerTarget::Reboot | PowerTarget::SoftReboot)
             || (request.target == PowerTarget::On && node.power.state != Some(PowerState::On))

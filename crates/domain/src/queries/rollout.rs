@@ -1,10 +1,14 @@
-//! The pending health checks of rollouts, with their conductors and deadlines. Level-triggered: a
-//! conductor that takes over a node continues its check with the same deadline.
+//! The restarts that a rollout causes, and the readings and health checks that it waits for. Those
+//! are level-triggered: a conductor that takes over a node continues its check with the same deadline.
+
+use std::collections::BTreeMap;
 
 use crate::machine::State;
 use crate::machine::rules::rollout::{DueCheck, due_check, label_of};
-use crate::model::ids::{ConductorId, NodeId};
-use crate::model::rollout::{Rollout, Standing};
+use crate::model::baseline::{Baseline, Drift};
+use crate::model::ids::{ConductorId, NodeId, RolloutId};
+use crate::model::node::{FirmwareStep, Node, PowerState, RequestedStep, Step};
+use crate::model::rollout::{Rollout, RolloutOptions, Standing};
 use crate::queries::effects::{self, WaitingOn};
 
 /// The health checks that this conductor is responsible for now.
@@ -32,6 +36,50 @@ pub fn edited_runbooks<'a>(state: &'a State, rollout: &Rollout) -> impl Iterator
     edited.map(|it| it.name.as_str())
 }
 
+/// The number of running systems that the turns of these nodes restart, by tenant. The name is empty
+/// for the site's own. Where a reading is missing or stale, a restart is assumed.
+#[must_use]
+pub fn restarts<'a>(
+    state: &'a State,
+    options: Option<&RolloutOptions>,
+    nodes: &[NodeId],
+) -> BTreeMap<&'a str, u32> {
+    let restarts_anyway = |step: &RequestedStep| {
+        let step = Step::asked_for(step.clone());
+        let resets_bios =
+            step.asked().map(FirmwareStep::read) == Some(Ok(Some(FirmwareStep::ResetBios)));
+        step.needs_agent() || resets_bios || matches!(step, Step::Reboot(_) | Step::PowerOff(_))
+    };
+    let runbooks = options.iter().flat_map(|it| &it.runbooks);
+    let runbooks: Vec<_> = runbooks
+        .map(|it| (Baseline::of(&it.steps), it.steps.iter().any(restarts_anyway)))
+        .collect();
+    let is_restarted = |node: &Node| {
+        let Some(index) = options.and_then(|it| it.runbook_of(node)) else { return true };
+        let ((baseline, restarts), values) = (&runbooks[index], state.firmware_values(node.id));
+        baseline.drift(values) != Drift::Equal && (*restarts || baseline.needs_restart(values))
+    };
+    let mut counts = BTreeMap::new();
+    for node in nodes.iter().filter_map(|id| state.node(*id)) {
+        let is_running = state.system(node).is_some() && node.power.state != Some(PowerState::Off);
+        if is_running && is_restarted(node) {
+            *counts.entry(node.spec.tenant()).or_default() += 1;
+        }
+    }
+    counts
+}
+
+/// The nodes whose firmware a rollout waits for.
+pub fn unread(state: &State) -> impl Iterator<Item = (RolloutId, NodeId)> {
+    let turns = state.rollouts().filter_map(|it| Some((it.id, state.rollout_turns(it.id)?)));
+    turns.flat_map(|(id, turns)| turns.unread.iter().map(move |node| (id, *node)))
+}
+
+fn readings(state: &State, rollout: &Rollout) -> Option<String> {
+    let count = state.rollout_turns(rollout.id)?.unread.len();
+    (count > 0).then(|| format!("the firmware of {count} nodes without drift to be read again"))
+}
+
 fn releases(state: &State, rollout: &Rollout) -> Option<String> {
     let turns = state.rollout_turns(rollout.id)?;
     let mut waiting = turns.waiting.iter().filter(|it| turns.awaits_release(**it));
@@ -47,7 +95,9 @@ fn releases(state: &State, rollout: &Rollout) -> Option<String> {
 pub fn waiting_on(state: &State, rollout: &Rollout) -> Option<WaitingOn> {
     let Some(node) = rollout.in_flight.iter().find_map(|id| state.node(*id)) else {
         let what = if rollout.standing == Standing::Running {
-            releases(state, rollout).unwrap_or_else(|| "the release of its held nodes".to_owned())
+            releases(state, rollout)
+                .or_else(|| readings(state, rollout))
+                .unwrap_or_else(|| "the release of its held nodes".to_owned())
         } else {
             format!("somebody to resume or abort it: it is {}", rollout.standing.as_str())
         };

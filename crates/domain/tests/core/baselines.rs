@@ -1,5 +1,6 @@
 //! Baselines: the recorded firmware values, and each node's drift.
 
+use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::baseline::{Baseline, Drift};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, TemplateId};
 use bessemer_domain::model::node::{FieldChange, Firmware, FirmwareComponent, RequestedStep};
@@ -11,13 +12,15 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::rollouts::fleet;
-use crate::world::World;
+use crate::world::{World, deployment};
 
 pub(crate) fn reading(version: &str, settings: &Value) -> Firmware {
     let components = [("bios", version), ("bmc", "iLO 5 v2.18")];
     let component = |(name, version): (&str, &str)| FirmwareComponent {
         name: name.to_owned(),
         version: version.to_owned(),
+        is_bmc: name == "bmc",
+        ..FirmwareComponent::default()
     };
     Firmware {
         bios: settings.as_object().unwrap().clone(),
@@ -33,7 +36,7 @@ fn sync_command(world: &World, node: NodeId, firmware: Firmware) -> CommandBody 
         conductor: ConductorId::try_new("c1").unwrap(),
         incarnation: Incarnation::new(Uuid::from_u128(1)),
         recorded: world.state.node(node).unwrap().firmware,
-        firmware: Box::new(firmware),
+        firmware: Some(Box::new(firmware)),
     }
 }
 
@@ -198,4 +201,75 @@ fn baseline_is_the_first_listed_runbook_that_suits_or_else_that_of_cleaning() {
     });
     assert_eq!(drift(&world.state, nodes[0]), Some(Drift::Equal));
     assert_eq!(world.history.len(), before + 1);
+}
+
+#[test]
+fn a_name_covers_every_instance_and_a_slot_or_a_former_name_one() {
+    let (mut world, nodes) = upgraded_fleet(1);
+    let card = |version: &str, slot: &str| FirmwareComponent {
+        name: "ConnectX-7".to_owned(),
+        version: version.to_owned(),
+        slots: vec![slot.to_owned()],
+        former_names: vec![format!("ConnectX-7 in {slot}")],
+        is_bmc: false,
+    };
+    let components = vec![card("28.1", "NIC.Slot.1"), card("28.2", "NIC.Slot.2")];
+    sync(&mut world, nodes[0], Firmware { components, ..Firmware::default() });
+    let loaded = State::decode(&serde_json::to_vec(&world.state).unwrap()).unwrap();
+    for (name, expected) in [
+        ("ConnectX-7", Drift::Different),
+        ("NIC.Slot.1", Drift::Different),
+        ("NIC.Slot.2", Drift::Equal),
+        ("ConnectX-7 in NIC.Slot.2", Drift::Equal),
+    ] {
+        let baseline = Baseline::of(&runbook("CUSTOM_A", &[update(name, Some("28.2"))]).steps);
+        for state in [&world.state, &loaded] {
+            assert_eq!(baseline.drift(state.firmware_values(nodes[0])), expected, "{name}");
+        }
+    }
+}
+
+/// A node that has no drift from the site's baseline.
+fn without_drift() -> World {
+    let (mut world, nodes) = upgraded_fleet(1);
+    give_trait(&mut world, nodes[0], "CUSTOM_A");
+    create(&mut world, 1, runbook("CUSTOM_A", &[update("bios", Some("1.0"))]));
+    set(&mut world, "firmware.baselines", "CUSTOM_A");
+    sync(&mut world, nodes[0], reading("1.0", &json!({})));
+    assert_eq!(drift(&world.state, nodes[0]), Some(Drift::Equal));
+    world
+}
+
+fn assert_unknown_until_read_again(mut world: World) {
+    let node = world.subject;
+    let loaded = State::decode(&serde_json::to_vec(&world.state).unwrap()).unwrap();
+    assert_eq!([drift(&world.state, node), drift(&loaded, node)], [Some(Drift::Unknown); 2]);
+    sync(&mut world, node, reading("1.0", &json!({})));
+    assert_eq!(drift(&world.state, node), Some(Drift::Equal));
+}
+
+#[test]
+fn reading_from_before_an_undeployment_does_not_show_that_there_is_no_drift() {
+    let mut world = without_drift();
+    for verb in [ProvisionVerb::Deploy(Box::new(deployment())), ProvisionVerb::Undeploy] {
+        world.verb(verb).unwrap();
+        world.settle();
+    }
+    assert_unknown_until_read_again(world);
+}
+
+#[test]
+fn reading_is_stale_when_the_timer_has_missed_two() {
+    let mut world = without_drift();
+    let mut wait = |hours: u128| {
+        // The clock advances by one second with each command.
+        world.sequence += hours * 3600;
+        world.register("c1", 1);
+        drift(&world.state, world.subject)
+    };
+    assert_eq!([wait(50), wait(20)], [Some(Drift::Equal), Some(Drift::Unknown)]);
+    set(&mut world, "firmware.read_interval_minutes", "off");
+    assert_eq!(drift(&world.state, world.subject), Some(Drift::Equal));
+    set(&mut world, "firmware.read_interval_minutes", "60");
+    assert_unknown_until_read_again(world);
 }

@@ -11,6 +11,7 @@ use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::model::rollout::{
     HealthCheckKind, RolloutOptions, RolloutSpec, RolloutVerb, Standing,
 };
+use bessemer_domain::queries::rollout::{restarts, unread};
 use bessemer_domain::{CommandBody, Outcome};
 use serde_json::{Value, json};
 
@@ -198,6 +199,7 @@ fn node_without_drift_is_not_touched_and_is_no_canary() {
     sync(&mut world, nodes[0], reading("2.0", &json!({})));
     create(&mut world, spec(1, 10, 0), &to_version_2(), &nodes).unwrap();
     sync(&mut world, nodes[2], reading("2.0", &json!({})));
+    sync(&mut world, nodes[0], reading("2.0", &json!({})));
     let versions = |world: &World| [0, 2].map(|it| world.state.node(nodes[it]).unwrap().version);
     let before = versions(&world);
     // Its record was out of date.
@@ -207,10 +209,36 @@ fn node_without_drift_is_not_touched_and_is_no_canary() {
 }
 
 #[test]
-fn fleet_without_drift_completes_at_once() {
+fn node_without_drift_is_skipped_only_by_a_new_reading() {
     let (mut world, nodes) = models(&["a", "a"]);
     create(&mut world, spec(1, 1, 0), &[update("bios", Some("1.0"))], &nodes).unwrap();
-    assert_eq!((picture(&world, &nodes).as_str(), standing(&world)), ("ss", &Standing::Completed));
+    assert_eq!(Vec::from_iter(unread(&world.state)), [(id(1), nodes[0]), (id(1), nodes[1])]);
+    assert_eq!((picture(&world, &nodes).as_str(), standing(&world)), ("..", &Standing::Running));
+    sync(&mut world, nodes[0], reading("1.0", &json!({})));
+    // Its tenant has flashed another version.
+    sync(&mut world, nodes[1], reading("0.9", &json!({})));
+    assert_eq!(picture(&world, &nodes), "s>");
+    flash(&mut world, nodes[1], Flash::Verified, "1.0");
+    assert_eq!((picture(&world, &nodes).as_str(), standing(&world)), ("sd", &Standing::Completed));
+}
+
+#[test]
+fn plan_counts_the_running_systems_that_it_restarts_by_tenant() {
+    let (mut world, nodes) = models(&["a"; 6]);
+    for (node, lessee) in nodes.iter().zip(["", "blue", "blue", "red", "red"]) {
+        world.subject = *node;
+        world.update(FieldChange::Lessee(lessee.to_owned())).unwrap();
+        deploy(&mut world, *node);
+    }
+    power(&mut world, PowerTarget::Off);
+    sync(&mut world, nodes[3], reading("2.0", &json!({})));
+    let counts = |step: Value| {
+        let mut options = RolloutOptions::default();
+        options.runbooks.push(runbook(NAME, &[step]));
+        Vec::from_iter(restarts(&world.state, Some(&options), &nodes))
+    };
+    assert_eq!(counts(update("bios", Some("2.0"))), [("", 1), ("blue", 2)]);
+    assert_eq!(counts(update("bmc", Some("3.0"))), []);
 }
 
 #[test]
@@ -272,7 +300,8 @@ pub(crate) fn scenario() -> World {
     options.runbooks.push(runbook(NAME, &to_version_2()));
     let spec = RolloutSpec::for_runbooks(None, spec(1, 5, 100).limits, None);
     rollout_schedules::create(&mut world, spec, options, &nodes).unwrap();
-    nodes.iter().for_each(|node| drop(release(&mut world, *node).unwrap()));
+    sync(&mut world, nodes[4], reading("2.0", &json!({"Turbo": "On"})));
+    nodes[..4].iter().for_each(|node| drop(release(&mut world, *node).unwrap()));
     flash(&mut world, nodes[0], Flash::Verified, "2.0");
     flash(&mut world, nodes[1], Flash::Verified, "1.0");
     skip(&mut world, nodes[1]).unwrap();

@@ -29,7 +29,7 @@ pub(crate) struct World {
     pub(crate) commands: Vec<Command>,
     /// The node that the helper methods act on; `n1` by default.
     pub(crate) subject: NodeId,
-    sequence: u128,
+    pub(crate) sequence: u128,
 }
 
 impl World {
@@ -449,6 +449,7 @@ pub(crate) fn result_of(step: Step) -> StepResult {
         | Step::PrepareInstanceBoot
         | Step::Rescue
         | Step::WaitForBoot(_)
+        | Step::WaitForSystem
         | Step::Hold(_)
         | Step::Wait(_) => StepResult::Done,
         Step::PinContainer => StepResult::Pinned(PinnedContainer {
@@ -479,7 +480,11 @@ pub(crate) fn mirror() -> RaidArray {
 
 pub(crate) fn firmware(version: &str) -> Firmware {
     let bios = [("ProcTurboMode".to_owned(), "Enabled".into())];
-    let component = FirmwareComponent { name: "BIOS".to_owned(), version: version.to_owned() };
+    let component = FirmwareComponent {
+        name: "BIOS".to_owned(),
+        version: version.to_owned(),
+        ..Default::default()
+    };
     Firmware {
         bios: bios.into_iter().collect(),
         secure_boot: Some(false),

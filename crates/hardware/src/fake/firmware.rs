@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::Machine;
-use crate::{BootMode, Firmware, FirmwareChange, HardwareError, SystemInfo};
+use crate::{BootMode, Component, Firmware, FirmwareChange, HardwareError, SystemInfo};
 
 const FILE: &str = "firmware";
 
@@ -39,11 +39,13 @@ impl Machine {
     pub(super) fn read_firmware(&self) -> Result<Firmware, HardwareError> {
         let stored = self.stored_firmware()?;
         let object = |key: &str| stored[key].as_object().cloned().unwrap_or_default();
-        let version = |version: Value| version.as_str().unwrap_or_default().to_owned();
+        let component = |(name, version): (String, Value)| {
+            Component::new(&name, version.as_str().unwrap_or_default())
+        };
         Ok(Firmware {
             bios: object("bios"),
             secure_boot: stored["secure_boot"].as_bool(),
-            components: object("components").into_iter().map(|(n, v)| (n, version(v))).collect(),
+            components: object("components").into_iter().map(component).collect(),
         })
     }
 
@@ -54,11 +56,16 @@ impl Machine {
             FirmwareChange::Bios(settings) => stored["next"] = settings.clone().into(),
             FirmwareChange::ResetBios => stored["next"] = factory_settings()["bios"].clone(),
             FirmwareChange::SecureBoot(enabled) => stored["secure_boot"] = enabled.into(),
-            FirmwareChange::Update { component, url } => {
-                let version = url.rsplit('/').next().unwrap_or_default();
-                stored["components"][component] = version.into();
-            }
         }
+        self.write(FILE, &stored.to_string())
+    }
+
+    pub(super) fn keep_update(&self, name: &str, url: &str) -> Result<(), HardwareError> {
+        self.record("orders.log", &format!("{}: update {name} from {url}", self.caller))?;
+        let mut stored = self.stored_firmware()?;
+        let firmware = self.read_firmware()?;
+        let name = firmware.select(name).first().map_or(name, |it| &it.name);
+        stored["components"][name] = url.rsplit('/').next().unwrap_or_default().into();
         self.write(FILE, &stored.to_string())
     }
 

@@ -97,6 +97,9 @@ impl Fake {
 /// Poll interval for the machine's lock.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
+/// The file that makes a machine's system ignore a request to shut down.
+const IGNORES_BUTTON: &str = "ignores_button";
+
 /// Accepts a number or a numeric string, which command lines produce.
 fn bytes(value: &Value) -> Option<u64> {
     let bytes = value.as_u64().or_else(|| value.as_str().and_then(|text| text.parse().ok()))?;
@@ -228,15 +231,12 @@ impl Machine {
         self.write("power", "off")
     }
 
-    /// Shuts down immediately, unless the machine has the file `ignores_button`.
-    async fn press_button(&self) -> Result<(), HardwareError> {
-        let button = self.directory.join("ignores_button");
-        if !self.is_switched_on()? || !button.exists() {
-            return self.switch_off().await;
+    /// Shuts down immediately, unless the system ignores that. Returns whether the machine is off.
+    async fn press_button(&self) -> Result<bool, HardwareError> {
+        if !self.is_switched_on()? || !self.directory.join(IGNORES_BUTTON).exists() {
+            return self.switch_off().await.map(|()| true);
         }
-        self.record("orders.log", &format!("{}: soft off", self.caller))?;
-        let source = std::io::Error::other("the running system ignores the power button");
-        Err(HardwareError::Io { action: "shut down by", path: button, source })
+        self.record("orders.log", &format!("{}: soft off", self.caller)).map(|()| false)
     }
 
     fn interrupt(&self) -> Result<(), HardwareError> {
@@ -409,7 +409,12 @@ impl Bmc for Machine {
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
-            self.press_button().await
+            if self.press_button().await? {
+                return Ok(());
+            }
+            let source = std::io::Error::other("the running system ignores the power button");
+            let path = self.directory.join(IGNORES_BUTTON);
+            Err(HardwareError::Io { action: "shut down by", path, source })
         }
         .boxed()
     }
@@ -465,6 +470,30 @@ impl Bmc for Machine {
         async move {
             entitled().await;
             self.keep_change(change)
+        }
+        .boxed()
+    }
+
+    fn update_firmware<'a>(
+        &'a self,
+        component: &'a str,
+        url: &'a str,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<crate::Update, HardwareError>> {
+        async move {
+            entitled().await;
+            self.keep_update(component, url).map(|()| crate::Update::Started(None))
+        }
+        .boxed()
+    }
+
+    fn request_shutdown<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        async move {
+            entitled().await;
+            self.press_button().await.map(drop)
         }
         .boxed()
     }

@@ -198,7 +198,7 @@ impl Machine {
     async fn read_firmware(&self) -> Result<Firmware, HardwareError> {
         let said = self.tool.run(&["mc", "info"]).await?;
         let version = field(&said, "Firmware Revision");
-        let components = version.map(|version| ("BMC".to_owned(), version.to_owned()));
+        let components = version.map(|version| crate::Component::new("BMC", version));
         Ok(Firmware { components: components.into_iter().collect(), ..Firmware::default() })
     }
 
@@ -348,6 +348,20 @@ impl Bmc for Machine {
         entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch("soft", false, entitled).boxed()
+    }
+
+    fn request_shutdown<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        async move {
+            if self.power().await? {
+                entitled().await;
+                self.tool.run(&["chassis", "power", "soft"]).await?;
+            }
+            Ok(())
+        }
+        .boxed()
     }
 
     fn reset<'a>(

@@ -72,6 +72,12 @@ impl Action {
         self.parameters.is_none() || self.parameter(name).is_some()
     }
 
+    /// Whether the BMC lists this value for `@Redfish.OperationApplyTime`.
+    pub(super) fn has_apply_time(&self, time: &str) -> bool {
+        let listed = &self.entry["@Redfish.OperationApplyTimeSupport"]["SupportedValues"];
+        listed.as_array().is_some_and(|all| all.iter().any(|it| it == time))
+    }
+
     pub(super) fn requires(&self, name: &str) -> bool {
         self.parameter(name).is_some_and(|parameter| parameter["Required"] == true)
     }

@@ -11,14 +11,15 @@ use super::machine::Machine;
 use super::media::Next;
 use super::probe::Finding;
 use super::{
-    boot, dell, firmware, flash, health, indicator, inventory, manager, power, registry, system,
-    task, update,
+    boot, dell, firmware, flash, health, indicator, inventory, manager, power, power_cycle,
+    registry, system, task, update,
 };
 use crate::bmc::Outcome;
 use crate::{
     Bmc, BootDevice, BootMode, Disk, FenceCheck, Firmware, FirmwareChange, FirmwareFile,
-    HardwareError, HealthReport, Indicator, Inventory, SerialConsole, StagedTask, Subscriptions,
-    Summary, SystemInfo, Update, Upkeep, Volume, WantedVolume,
+    HardwareError, HealthReport, Indicator, Inventory, PendingSettings, SerialConsole, StagedTask,
+    Subscriptions, Summary, SystemInfo, Traces, Update, UpdateRules, Upkeep, Volume, WantedVolume,
+    Written,
 };
 
 impl Machine {
@@ -66,15 +67,6 @@ impl Machine {
             FirmwareChange::ResetBios => firmware::reset_bios(service, &system, entitled).await,
             FirmwareChange::SecureBoot(enabled) => {
                 firmware::set_secure_boot(service, &system, enabled, entitled).await
-            }
-            FirmwareChange::Update { component, url } => {
-                match update::fetch(self, component, url, entitled).await? {
-                    Update::Done | Update::Staged(_) => Ok(()),
-                    Update::NeedsUpload => Err(system.request.failed(
-                        "the BMC cannot fetch this URL; the image must be uploaded",
-                        false,
-                    )),
-                }
             }
         }
     }
@@ -155,10 +147,6 @@ impl Bmc for Machine {
 
     fn has_medium(&self) -> Outcome<'_, Option<bool>> {
         self.holds_medium().boxed()
-    }
-
-    fn take_task_success(&self) -> bool {
-        self.service.has_completed_task.swap(false, std::sync::atomic::Ordering::Relaxed)
     }
 
     fn enter(&mut self, scope: crate::Scope) {
@@ -312,20 +300,45 @@ impl Bmc for Machine {
     fn upload_firmware<'a>(
         &'a self,
         component: &'a str,
+        form: usize,
         file: FirmwareFile,
         entitled: FenceCheck<'a>,
-    ) -> Outcome<'a, Option<StagedTask>> {
-        update::upload(&self.service, component, file, entitled).boxed()
+    ) -> Outcome<'a, Update> {
+        update::upload(self, component, form, file, entitled).boxed()
     }
 
-    fn firmware_version<'a>(&'a self, component: &'a str) -> Outcome<'a, Option<String>> {
-        async move {
-            match update::version(&self.service, component).await? {
-                None => Ok(self.firmware().await?.version(component).map(str::to_owned)),
-                version => Ok(version),
-            }
-        }
-        .boxed()
+    fn update_rules(&self) -> Outcome<'_, UpdateRules> {
+        update::rules(self).boxed()
+    }
+
+    fn update_traces(&self) -> Outcome<'_, Traces> {
+        flash::traces(&self.service).boxed()
+    }
+
+    fn find_update<'a>(&'a self, before: &'a Traces) -> Outcome<'a, Option<Update>> {
+        flash::find(&self.service, before).boxed()
+    }
+
+    fn follow_update<'a>(
+        &'a self,
+        task: Option<&'a str>,
+        before: &'a Traces,
+    ) -> Outcome<'a, Written> {
+        flash::follow(&self.service, task, before).boxed()
+    }
+
+    fn can_cycle_power(&self) -> Outcome<'_, bool> {
+        async { Ok(power_cycle::request(&self.service, &self.system().await?).await?.is_some()) }
+            .boxed()
+    }
+
+    fn pending_settings(&self) -> Outcome<'_, PendingSettings> {
+        async { firmware::pending(&self.service, &self.system().await?).await }.boxed()
+    }
+
+    fn request_shutdown<'a>(&'a self, entitled: FenceCheck<'a>) -> Outcome<'a, ()> {
+        async move { power::request_shutdown(&self.service, &self.system().await?, entitled).await }
+            .boxed()
     }
 
     fn running_update(&self) -> Outcome<'_, Option<String>> {
@@ -352,7 +365,7 @@ impl Bmc for Machine {
         .boxed()
     }
 
-    fn wait_for<'a>(&'a self, StagedTask(path): &'a StagedTask) -> Outcome<'a, ()> {
+    fn wait_for<'a>(&'a self, StagedTask(path): &'a StagedTask) -> Outcome<'a, bool> {
         task::wait(&self.service, path, task::LONG_TIMEOUT).boxed()
     }
 
@@ -443,6 +456,7 @@ impl Bmc for Machine {
             match upkeep {
                 Upkeep::ClearJobs => dell::clear_jobs(&self.service, &system, entitled).await,
                 Upkeep::Restart => manager::restart(&self.service, &system, entitled).await,
+                Upkeep::CyclePower => power_cycle::run(&self.service, &system, entitled).await,
             }
         }
         .boxed()

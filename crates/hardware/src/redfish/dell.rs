@@ -220,6 +220,24 @@ pub(super) async fn schedule_settings(
         .map(drop)
 }
 
+/// Deletes the jobs that would apply BIOS settings at the next boot, and with them the pending
+/// settings. Returns whether there were any.
+pub(super) async fn delete_settings_jobs(
+    service: &Service,
+    system: &Resource,
+    entitled: FenceCheck<'_>,
+) -> Result<bool, HardwareError> {
+    let manager = service.required_manager(system).await?;
+    let mut jobs = service.members(&manager, &link(&manager, "Jobs")).await?;
+    jobs.retain(|job| {
+        job.label("/JobType") == "BIOSConfiguration" && job.label("/JobState") == "Scheduled"
+    });
+    for job in &jobs {
+        service.delete(&job.path, entitled).await?.accepted()?;
+    }
+    Ok(!jobs.is_empty())
+}
+
 /// Deletes all jobs, and with them the pending settings.
 pub(super) async fn clear_jobs(
     service: &Service,

@@ -7,47 +7,68 @@ use super::answer::PENDING_JOB_MESSAGES;
 use super::collection::MEMBERS_MAX;
 use super::resource::Resource;
 use super::service::Service;
-use super::{dell, inventory, update};
+use super::{components, dell, inventory};
 use crate::profile::Profile;
-use crate::{FenceCheck, Firmware, HardwareError};
+use crate::{Component, FenceCheck, Firmware, HardwareError, PendingSettings};
+
+const SETTINGS_OBJECT: &str = "/@Redfish.Settings/SettingsObject";
 
 /// Reads the firmware, and omits whatever the BMC lacks or withholds.
 pub(super) async fn read(service: &Service, system: &Resource) -> Result<Firmware, HardwareError> {
     let mut firmware = Firmware::default();
     if let Some(bios) = bios(service, system).await? {
-        let settings = bios.body.get("Attributes").and_then(Value::as_object).into_iter().flatten();
-        let is_value = |value: &Value| value.is_string() || value.is_number() || value.is_boolean();
-        let settings = settings.filter(|(_, value)| is_value(value)).take(MEMBERS_MAX);
-        firmware.bios = settings.map(|(name, value)| (name.clone(), value.clone())).collect();
+        firmware.bios = attributes(&bios);
     }
     firmware.secure_boot = secure_boot(service, system).await?;
-    // Ironic's names for the two that every machine has; each BMC has its own in the inventory.
-    let bios = system.text("/BiosVersion")?;
-    firmware.components.extend(bios.map(|it| ("bios".to_owned(), it.to_owned())));
-    if let Some(manager) = service.manager(system).await? {
-        let bmc = manager.text("/FirmwareVersion")?;
-        firmware.components.extend(bmc.map(|it| ("bmc".to_owned(), it.to_owned())));
-    }
-    if let Some(updates) = service.linked(&service.root().await?, "/UpdateService").await? {
-        let components = update::components(service, &updates).await?.into_iter();
-        // Empty slots have no version.
-        firmware
-            .components
-            .extend(components.filter(|it| !it.version.is_empty()).map(|it| (it.name, it.version)));
-    }
+    firmware.components = components(service, system).await?;
     // Some BMCs refuse to list adapters while the machine is off.
-    for adapter in inventory::adapters(service, system).await.unwrap_or_default() {
-        let version = adapter.label("/Controllers/0/FirmwarePackageVersion");
-        if !version.is_empty() {
-            // Ironic's name. Some BMCs list one card as several adapters.
-            let serial = adapter.label("/SerialNumber");
-            let name = format!("nic:{}", if serial.is_empty() { adapter.id() } else { serial });
-            if firmware.components.iter().all(|known| known.0 != name) {
-                firmware.components.push((name, version));
-            }
-        }
-    }
+    let adapters = inventory::adapters(service, system).await.unwrap_or_default();
+    firmware.components.extend(components::of_adapters(&adapters));
+    // Empty slots have no version.
+    firmware.components.retain(|it| !it.version.is_empty());
     Ok(firmware)
+}
+
+/// The BIOS and the BMC under Ironic's names, and the BMC's own inventory.
+pub(super) async fn components(
+    service: &Service,
+    system: &Resource,
+) -> Result<Vec<Component>, HardwareError> {
+    let manager = service.manager(system).await?;
+    let bmc = manager.as_ref().map(|it| it.text("/FirmwareVersion")).transpose()?.flatten();
+    let generic = [("bios", system.text("/BiosVersion")?), ("bmc", bmc)];
+    let mut all = generic.map(|(name, it)| Component::new(name, it.unwrap_or_default())).to_vec();
+    if let Some(updates) = service.linked(&service.root().await?, "/UpdateService").await? {
+        all.extend(components::read(service, &updates, manager.as_ref()).await?);
+    }
+    Ok(all)
+}
+
+pub(super) async fn pending(
+    service: &Service,
+    system: &Resource,
+) -> Result<PendingSettings, HardwareError> {
+    let mut pending = PendingSettings::default();
+    if let Some(bios) = bios(service, system).await?
+        && let Some(place) = service.linked(&bios, SETTINGS_OBJECT).await?
+    {
+        pending.bios = attributes(&place);
+    }
+    if let Some(path) = system.link("/SecureBoot")?
+        && let Some(resource) = service.recent(path).await?
+    {
+        let is_enabled = resource.flag("/SecureBootEnable")? == Some(true);
+        let other = if is_enabled { "Disabled" } else { "Enabled" };
+        pending.has_secure_boot = resource.label("/SecureBootCurrentBoot") == other;
+    }
+    Ok(pending)
+}
+
+fn attributes(resource: &Resource) -> Map<String, Value> {
+    let settings = resource.body["Attributes"].as_object().into_iter().flatten();
+    let is_value = |value: &Value| value.is_string() || value.is_number() || value.is_boolean();
+    let settings = settings.filter(|(_, value)| is_value(value)).take(MEMBERS_MAX);
+    settings.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 pub(super) async fn bios(
@@ -125,13 +146,25 @@ pub(super) async fn set_bios(
     if has_apply_time {
         body["@Redfish.SettingsApplyTime"] = json!({"ApplyTime": "OnReset"});
     }
-    let place = service.linked(&bios, "/@Redfish.Settings/SettingsObject").await?.unwrap_or(bios);
-    let answer = service.patch(&place, &body, entitled).await?;
-    // The pending job is that of an earlier attempt.
-    if answer.mentions(&PENDING_JOB_MESSAGES)
-        && settings.iter().all(|(name, value)| place.body["Attributes"].get(name) == Some(value))
-    {
-        return Ok(());
+    let current = attributes(&bios);
+    let place = service.linked(&bios, SETTINGS_OBJECT).await?.unwrap_or(bios);
+    let mut answer = service.patch(&place, &body, entitled).await?;
+    if answer.mentions(&PENDING_JOB_MESSAGES) {
+        let mut pending = attributes(&place);
+        // The pending job is that of an earlier attempt.
+        if settings.iter().all(|(name, value)| pending.get(name) == Some(value)) {
+            return Ok(());
+        }
+        // The job cannot be edited. Its other values go into the new one, as in Dell's own modules.
+        if dell::delete_settings_jobs(service, system, entitled).await? {
+            pending.extend(settings.clone());
+            pending.retain(|name, value| current.get(name) != Some(value));
+            if pending.is_empty() {
+                return Ok(());
+            }
+            body["Attributes"] = pending.into();
+            answer = service.patch(&service.get(&place.path).await?, &body, entitled).await?;
+        }
     }
     answer.accepted()?;
     if profile.has_dell_jobs && !has_apply_time {

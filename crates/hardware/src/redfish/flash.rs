@@ -1,6 +1,5 @@
 //! Follows a firmware update while the BMC writes it.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use reqwest::StatusCode;
@@ -10,14 +9,13 @@ use super::answer::Answer;
 use super::resource::Resource;
 use super::service::Service;
 use super::task::{self, State};
-use super::update;
 use crate::poll::PAUSE_MAX;
-use crate::{HardwareError, StagedTask};
+use crate::{HardwareError, Traces, Update, Written};
 
 /// Updates of some network cards stay in the queue until a restart, without saying so.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
-/// The time in which an update without a task must show some activity.
+/// The time in which an iLO starts an update that has no task.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 const ILO_BUSY_STATES: [&str; 4] = ["Uploading", "Verifying", "Writing", "Updating"];
@@ -27,50 +25,94 @@ fn ilo(updates: &Resource, property: &str) -> String {
     ["Hpe", "Hp"].map(|vendor| updates.label(&format!("/Oem/{vendor}/{property}"))).concat()
 }
 
-/// Waits for the update that `answer` has started. `updates` and `before` precede the request.
-pub(super) async fn follow(
-    service: &Service,
-    updates: &Resource,
-    before: &[update::Component],
-    answer: Answer,
-) -> Result<Option<StagedTask>, HardwareError> {
-    service.has_completed_task.store(false, Ordering::Relaxed);
+/// The update that `answer` has started. `updates` precedes the request.
+pub(super) fn started(updates: &Resource, answer: Answer) -> Result<Update, HardwareError> {
     let answer = answer.accepted()?;
-    if task::started_by(&answer).is_some() {
-        return task::finish_or_stage(service, answer, QUEUE_TIMEOUT).await;
-    }
-    // iLO shows the result of the previous update until this one starts.
-    let mut stale = ilo(updates, "State");
-    if answer.status == StatusCode::ACCEPTED && stale.is_empty() {
+    let task = task::started_by(&answer);
+    if task.is_none() && answer.status == StatusCode::ACCEPTED && ilo(updates, "State").is_empty() {
         return Err(answer.request.failed("accepted, but without a task", false));
     }
-    let sent = Instant::now();
+    Ok(Update::Started(task))
+}
+
+/// The paths of the BMC's tasks.
+async fn task_paths(service: &Service, root: &Resource) -> Result<Vec<String>, HardwareError> {
+    let Some(owner) = service.linked(root, "/Tasks").await? else { return Ok(Vec::new()) };
+    match service.linked(&owner, "/Tasks").await? {
+        Some(collection) => service.member_paths(collection).await,
+        None => Ok(Vec::new()),
+    }
+}
+
+fn id_in(path: &str) -> String {
+    path.trim_end_matches('/').rsplit('/').next().unwrap_or_default().to_owned()
+}
+
+async fn flash_state(service: &Service, root: &Resource) -> Result<String, HardwareError> {
+    let updates = service.linked(root, "/UpdateService").await?;
+    Ok(updates.map(|it| ilo(&it, "State")).unwrap_or_default())
+}
+
+/// See [`crate::Bmc::update_traces`].
+pub(super) async fn traces(service: &Service) -> Result<Traces, HardwareError> {
+    let root = service.root().await?;
+    let tasks = task_paths(service, &root).await?.iter().map(|it| id_in(it)).collect();
+    Ok(Traces { state: flash_state(service, &root).await?, tasks })
+}
+
+/// See [`crate::Bmc::find_update`].
+pub(super) async fn find(
+    service: &Service,
+    before: &Traces,
+) -> Result<Option<Update>, HardwareError> {
+    let root = service.root().await?;
+    let mut paths = task_paths(service, &root).await?;
+    paths.retain(|path| !before.tasks.contains(&id_in(path)));
+    let is_update = |it: &Resource| {
+        let dell = it.label("/Oem/Dell/JobType");
+        (dell.is_empty() || dell.contains("Update"))
+            && !task::is_of_another_action(&it.body)
+            && !matches!(task::state_of(&it.body), State::Failed(_))
+    };
+    if let Some(task) = service.each(&paths).await?.into_iter().find(is_update) {
+        return Ok(Some(Update::Started(Some(task.path))));
+    }
+    let state = flash_state(service, &root).await?;
+    let has_started =
+        ILO_BUSY_STATES.contains(&state.as_str()) || (state == "Complete" && state != before.state);
+    Ok(has_started.then_some(Update::Started(None)))
+}
+
+/// See [`crate::Bmc::follow_update`].
+pub(super) async fn follow(
+    service: &Service,
+    task: Option<&str>,
+    before: &Traces,
+) -> Result<Written, HardwareError> {
+    if let Some(path) = task {
+        return task::until_written(service, path.to_owned(), QUEUE_TIMEOUT).await;
+    }
+    let path = service.required(&service.root().await?, "/UpdateService").await?.path;
+    // iLO shows the result of the previous update until this one starts.
+    let mut stale = before.state.as_str();
+    let began = Instant::now();
     loop {
-        let is_late = sent.elapsed() >= START_TIMEOUT;
-        match service.get(&updates.path).await {
+        let is_late = began.elapsed() >= START_TIMEOUT;
+        match service.get(&path).await {
             Err(error) if error.is_retryable() => {}
             Err(error) => return Err(error),
             Ok(now) => match ilo(&now, "State").as_str() {
-                state if ILO_BUSY_STATES.contains(&state) => stale.clear(),
-                "" if is_late => return Ok(None),
-                "" => {
-                    if update::components(service, &now)
-                        .await
-                        .is_ok_and(|it| update::has_new_version(before, &it))
-                    {
-                        return Ok(None);
-                    }
-                }
+                state if ILO_BUSY_STATES.contains(&state) => stale = "",
+                "" => return Ok(Written { is_unobserved: true, ..Written::default() }),
                 state if !is_late && (state == stale || (state == "Idle" && !stale.is_empty())) => {
                 }
                 "Error" => {
                     let text =
                         format!("the update ended as Error {}", ilo(&now, "Result/MessageId"));
-                    return Err(answer.request.failed(text.trim_end(), false));
+                    return Err(now.request.failed(text.trim_end(), false));
                 }
                 state => {
-                    service.has_completed_task.store(state == "Complete", Ordering::Relaxed);
-                    return Ok(None);
+                    return Ok(Written { is_confirmed: state == "Complete", ..Written::default() });
                 }
             },
         }

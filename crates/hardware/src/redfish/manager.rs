@@ -6,6 +6,7 @@ use reqwest::StatusCode;
 use serde_json::{Map, Value, json};
 
 use super::action::Action;
+use super::answer::Request;
 use super::resource::Resource;
 use super::service::Service;
 use crate::poll::until;
@@ -36,6 +37,16 @@ pub(super) async fn restart(
         .await?
         .accepted()?
         .request;
+    await_return(service, system, &manager, &request).await
+}
+
+/// Waits until the BMC has restarted after `request`. `manager` precedes that.
+pub(super) async fn await_return(
+    service: &Service,
+    system: &Resource,
+    manager: &Resource,
+    request: &Request,
+) -> Result<(), HardwareError> {
     let is_up = || async { service.get(&system.path).await.is_ok() };
     let has_restarted = || async {
         let now = service.get(&manager.path).await.ok();

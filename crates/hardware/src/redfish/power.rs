@@ -80,6 +80,18 @@ pub(super) async fn switch(
     })
 }
 
+/// See [`crate::Bmc::request_shutdown`].
+pub(super) async fn request_shutdown(
+    service: &Service,
+    system: &Resource,
+    entitled: FenceCheck<'_>,
+) -> Result<(), HardwareError> {
+    if [Some(OFF), SHUT_DOWN.on_the_way].contains(&Some(state(system)?)) {
+        return Ok(());
+    }
+    send(service, system, SHUT_DOWN.resets, entitled).await?.accepted().map(drop)
+}
+
 /// See [`crate::Bmc::force_off`].
 pub(super) async fn force_off(
     service: &Service,

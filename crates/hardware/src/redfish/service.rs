@@ -1,7 +1,6 @@
 //! A BMC's Redfish service over HTTP: requests with a timeout and a bounded response.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bessemer_runtime::chain;
@@ -55,8 +54,6 @@ pub(super) struct Service {
     pub(super) scope: Option<Scope>,
     /// If set, a broken optional resource is recorded here, and counts as absent.
     pub(super) broken: Option<Broken>,
-    /// Whether the BMC has reported a task as successful since the latest firmware image.
-    pub(super) has_completed_task: Arc<AtomicBool>,
     secrets: Arc<[String]>,
 }
 
@@ -93,7 +90,6 @@ impl Service {
             request_timeout,
             scope: None,
             broken: None,
-            has_completed_task: Arc::default(),
             secrets,
         }
     }

@@ -8,7 +8,7 @@ use super::collection::REQUESTS_AT_ONCE;
 use super::resource::Resource;
 use super::{Machine, boot, dell, firmware, power};
 use crate::profile::{Names, Profile};
-use crate::{BootStatus, HardwareError, Scope, SystemInfo};
+use crate::{BootPhase, BootStatus, HardwareError, Scope, SystemInfo};
 
 /// The default path, if the service root has no link.
 const SYSTEMS_DEFAULT: &str = "/redfish/v1/Systems";
@@ -41,7 +41,7 @@ impl Machine {
             "OEM" => Some(format!("OEM {}", system.label("/BootProgress/OemLastState"))),
             stage => Some(stage.to_owned()),
         };
-        Ok(BootStatus { is_on: power::state(&system)? != power::OFF, stage })
+        Ok(BootStatus { is_on: power::state(&system)? != power::OFF, stage, phase: phase(&system) })
     }
 
     /// The vendor profile that the node names, or else the one that matches the BMC.
@@ -183,4 +183,22 @@ pub(super) fn identity(system: &Resource) -> SystemInfo {
         serials: serials.collect(),
         ..SystemInfo::default()
     }
+}
+
+/// iLO 5 and XCC have no standard boot progress, and iLO 7 leaves it at `None`.
+fn phase(system: &Resource) -> Option<BootPhase> {
+    let states = ["/BootProgress/LastState", "/Oem/Hpe/PostState", "/Oem/Lenovo/SystemStatus"];
+    states.iter().find_map(|pointer| match system.label(pointer).as_str() {
+        "OSRunning" | "OSBooted" => Some(BootPhase::System),
+        "SystemHardwareInitializationComplete"
+        | "OSBootStarted"
+        | "InPostDiscoveryComplete"
+        | "FinishedPost"
+        | "BootingOSOrInUndetectedOS" => Some(BootPhase::Loader),
+        "SetupEntered" | "InPost" | "InPostDiscoveryStart" | "SystemRunningInSetup" => {
+            Some(BootPhase::Firmware)
+        }
+        state if state.ends_with("Started") || state.ends_with("UEFI") => Some(BootPhase::Firmware),
+        _ => None,
+    })
 }

@@ -1,6 +1,5 @@
 //! Asynchronous operations: tasks (DSP0266 12.2), and the jobs that continue them.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bessemer_runtime::Backoff;
@@ -13,7 +12,7 @@ use super::history::RECOVERY_TIMEOUT;
 use super::resource::same_path;
 use super::service::{Service, own_path};
 use crate::poll::{PAUSE, PAUSE_MAX};
-use crate::{HardwareError, StagedTask};
+use crate::{Activation, HardwareError, StagedTask, Written};
 
 /// The limit for firmware and storage tasks. The step's own deadline is usually earlier.
 pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
@@ -33,11 +32,19 @@ const UNCHANGED_MESSAGES: [&str; 2] = ["SYS069", "No changes were applied"];
 /// Messages of the DMTF registries by which an operation asks for a restart.
 const RESTART_MESSAGES: [&str; 3] = [".AwaitToUpdate", ".AwaitToActivate", ".ResetRequired"];
 
+/// Lenovo's message for the same, in a task that has ended.
+const LENOVO_RESTART_MESSAGE: &str = ".PayloadActivationRequired";
+
+/// Words in such a message that ask for the removal of all power.
+const POWER_CYCLE_WORDS: [&str; 4] = ["ac power", "ac cycle", "a/c", "aux power"];
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum State {
     Queued,
     /// It reports that it waits for a restart.
     Scheduled,
+    /// bmcweb has staged the image. The task may never end.
+    Paused,
     Running,
     /// The job at this path does the work.
     Continued(String),
@@ -72,13 +79,13 @@ pub(super) async fn finish(
     }
 }
 
-/// Waits for the end of a task that was served before.
+/// Waits for the end of a task that was served before. Returns whether it reports success.
 pub(super) async fn wait(
     service: &Service,
     path: &str,
     limit: Duration,
-) -> Result<(), HardwareError> {
-    follow(service, path.to_owned(), limit, None, VANISH_TIMEOUT).await.map(drop)
+) -> Result<bool, HardwareError> {
+    Ok(follow(service, path.to_owned(), limit, None, VANISH_TIMEOUT).await?.is_confirmed)
 }
 
 /// Like [`finish`], but returns a task that waits for a restart of the machine: one that says so,
@@ -89,6 +96,15 @@ pub(super) async fn finish_or_stage(
     start_timeout: Duration,
 ) -> Result<Option<StagedTask>, HardwareError> {
     let Some(path) = started_by(&answer.accepted()?) else { return Ok(None) };
+    Ok(until_written(service, path, start_timeout).await?.staged)
+}
+
+/// [`finish_or_stage`] for the task at `path`.
+pub(super) async fn until_written(
+    service: &Service,
+    path: String,
+    start_timeout: Duration,
+) -> Result<Written, HardwareError> {
     follow(service, path, LONG_TIMEOUT, Some(start_timeout), APPEAR_TIMEOUT).await
 }
 
@@ -98,7 +114,7 @@ async fn follow(
     limit: Duration,
     start_timeout: Option<Duration>,
     mut absence_timeout: Duration,
-) -> Result<Option<StagedTask>, HardwareError> {
+) -> Result<Written, HardwareError> {
     let failed = |path: &str, text: String, retryable| {
         let request = service.request(&reqwest::Method::GET, path);
         request.failed(request.masked(&text), retryable)
@@ -106,8 +122,10 @@ async fn follow(
     let deadline = Instant::now() + limit;
     let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
     let mut last_active = Instant::now();
+    let mut written = Written::default();
     while Instant::now() < deadline {
-        let state = read(service, &path).await?;
+        let (state, demand) = read(service, &path).await?.unzip();
+        written.demand = demand.flatten().or(written.demand);
         if state.is_some() {
             absence_timeout = VANISH_TIMEOUT;
         }
@@ -116,21 +134,21 @@ async fn follow(
             None if last_active.elapsed() < RECOVERY_TIMEOUT && is_listed(service, &path).await => {
             }
             // A BMC that has updated itself may have lost the task. Callers read the result back.
-            None | Some(State::Unconfirmed) => return Ok(None),
-            Some(State::Done) => {
-                service.has_completed_task.store(true, Ordering::Relaxed);
-                return Ok(None);
-            }
+            None | Some(State::Unconfirmed) => return Ok(written),
+            Some(State::Done) => return Ok(Written { is_confirmed: true, ..written }),
             Some(State::Failed(text)) => return Err(failed(&path, text, false)),
-            Some(State::Continued(job)) if same_path(&job, &path) => return Ok(None),
+            Some(State::Continued(job)) if same_path(&job, &path) => return Ok(written),
             Some(State::Continued(job)) => {
                 path = job;
                 absence_timeout = APPEAR_TIMEOUT;
                 last_active = Instant::now();
             }
-            Some(State::Scheduled) if start_timeout.is_some() => return Ok(Some(StagedTask(path))),
+            Some(State::Scheduled | State::Paused) if start_timeout.is_some() => {
+                return Ok(Written { staged: Some(StagedTask(path)), ..written });
+            }
+            Some(State::Paused) => return Ok(written),
             Some(State::Queued) if start_timeout.is_some_and(|it| last_active.elapsed() >= it) => {
-                return Ok(Some(StagedTask(path)));
+                return Ok(Written { staged: Some(StagedTask(path)), ..written });
             }
             Some(State::Queued | State::Scheduled) => {}
             Some(State::Running) => last_active = Instant::now(),
@@ -141,7 +159,10 @@ async fn follow(
 }
 
 /// `None` if the task does not exist. A BMC that updates itself is unreachable for a while.
-async fn read(service: &Service, path: &str) -> Result<Option<State>, HardwareError> {
+async fn read(
+    service: &Service,
+    path: &str,
+) -> Result<Option<(State, Option<Activation>)>, HardwareError> {
     let answer = match service.look_at(path).await {
         Ok(answer) if [StatusCode::NOT_FOUND, StatusCode::GONE].contains(&answer.status) => {
             return Ok(None);
@@ -149,7 +170,7 @@ async fn read(service: &Service, path: &str) -> Result<Option<State>, HardwareEr
         answer => answer.and_then(Answer::accepted),
     };
     let answer = match answer {
-        Err(error) if error.is_retryable() => return Ok(Some(State::Running)),
+        Err(error) if error.is_retryable() => return Ok(Some((State::Running, None))),
         answer => answer?,
     };
     let body = answer.json();
@@ -159,21 +180,55 @@ async fn read(service: &Service, path: &str) -> Result<Option<State>, HardwareEr
         || is_cut
         || (answer.status == StatusCode::ACCEPTED && state_name(&body).is_none())
     {
-        return Ok(Some(State::Running));
+        return Ok(Some((State::Running, None)));
     }
     // A task monitor ends with the response of the operation itself.
     let is_success =
         answer.status == StatusCode::NO_CONTENT || messages(&body).any(|it| has_id(it, ".Success"));
-    Ok(Some(match state_of(&body) {
+    let state = match state_of(&body) {
         State::Failed(_) if answer.mentions(&UNCHANGED_MESSAGES) => State::Done,
         State::Done if state_name(&body).is_none() && !is_success => State::Unconfirmed,
         State::Done if is_of_another_action(&body) => State::Unconfirmed,
         state => state,
-    }))
+    };
+    Ok(Some((state, demand_of(&body))))
+}
+
+/// The activation that a task's messages ask for. Each names the alternatives for one component.
+fn demand_of(body: &Value) -> Option<Activation> {
+    let way = |text: &str| {
+        let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
+        if has(&["automatic", "self-contained"]) {
+            Activation::Automatic
+        } else if has(&POWER_CYCLE_WORDS) {
+            Activation::PowerCycle
+        } else if has(&["/managers/"]) {
+            Activation::BmcRestart
+        } else {
+            Activation::ServerRestart
+        }
+    };
+    let demand = |message: &Value| {
+        let text = if has_id(message, ".ResetRequired") || has_id(message, LENOVO_RESTART_MESSAGE) {
+            message["MessageArgs"].to_string()
+        } else if RESTART_MESSAGES.iter().any(|id| has_id(message, id)) {
+            message["Resolution"].to_string()
+        } else {
+            return None;
+        };
+        text.to_ascii_lowercase().split(" or ").map(way).min()
+    };
+    // An iDRAC calls it a virtual AC power cycle.
+    let texts = messages(body).last().into_iter().chain([&body["Oem"]["Dell"], body]);
+    let mut texts = texts.filter_map(|it| it["Message"].as_str());
+    let is_waiting = state_of(body) == State::Scheduled;
+    let of_dell = (is_waiting && texts.any(|it| it.to_ascii_lowercase().contains("virtual")))
+        .then_some(Activation::PowerCycle);
+    messages(body).filter_map(demand).chain(of_dell).max().filter(|it| *it != Activation::Automatic)
 }
 
 /// Whether a task is not of an update. A BMC that has restarted gives out its numbers again.
-fn is_of_another_action(body: &Value) -> bool {
+pub(super) fn is_of_another_action(body: &Value) -> bool {
     let target = body["Payload"]["TargetUri"].as_str().map(str::to_ascii_lowercase);
     target.is_some_and(|it| !["update", "firmware", "upload"].iter().any(|word| it.contains(word)))
 }
@@ -236,6 +291,7 @@ pub(super) fn state_of(body: &Value) -> State {
         }
         Some(state) if state.ends_with("Failed") => failed(state),
         Some(_) if is_real_time => State::Running,
+        Some("Stopping") if messages(body).any(|it| has_id(it, ".TaskPaused")) => State::Paused,
         Some(state)
             if SCHEDULED_STATES.iter().any(|it| state == *it || dell["JobState"] == *it) =>
         {
@@ -279,6 +335,29 @@ mod tests {
         ];
         for (body, state) in cases {
             assert_eq!(state_of(&body), state, "{body}");
+        }
+    }
+
+    #[test]
+    fn a_task_demands_the_least_that_activates_all_of_its_components() {
+        let awaits = |ways: &[&str]| {
+            let message = |it| json!({"MessageId": "Update.1.0.AwaitToActivate", "Resolution": it});
+            json!({"TaskState": "Completed", "Messages": Vec::from_iter(ways.iter().map(message))})
+        };
+        let dell = |text| json!({"JobState": "UserIntervention", "Message": text});
+        let manager = ["/redfish/v1/Managers/1/Actions/Manager.Reset", "GracefulRestart"];
+        let reset = json!([{"MessageId": "Base.1.12.ResetRequired", "MessageArgs": manager}]);
+        let cases = [
+            (awaits(&[]), None),
+            (awaits(&["Automatic or AC power cycle"]), None),
+            (awaits(&["DC power cycle or AC power cycle"]), Some(Activation::ServerRestart)),
+            (awaits(&["System reboot", "AC power cycle"]), Some(Activation::PowerCycle)),
+            (dell("A virtual AC cycle is needed."), Some(Activation::PowerCycle)),
+            (dell("Job completed, server reboot pending"), None),
+            (json!({"TaskState": "Completed", "Messages": reset}), Some(Activation::BmcRestart)),
+        ];
+        for (body, demand) in cases {
+            assert_eq!(demand_of(&body), demand, "{body}");
         }
     }
 }

@@ -1,32 +1,26 @@
-//! Firmware components and their updates (DSP0268, `UpdateService`).
+//! The requests that send a firmware image (DSP0268, `UpdateService`).
+//!
+//! BMCs do not say which targets and parameters they need. Each request therefore has a list of
+//! forms, the vendor's own first, and the next one is sent if the BMC refuses one.
 
 use futures::{StreamExt, stream};
-use reqwest::Body;
+use reqwest::{Body, StatusCode};
 use serde_json::{Value, json};
 
 use super::action::{Action, protocol_of};
-use crate::firmware::SPARE_WORDS;
-
+use super::answer::Answer;
 use super::resource::{Resource, same_path};
 use super::service::Service;
-use super::{Machine, flash};
-use crate::{FenceCheck, FirmwareFile, HardwareError, StagedTask, Update};
+use super::{Machine, firmware, flash};
+use crate::component::select;
+use crate::profile::{Profile, UpdateDialect};
+use crate::{Component, FenceCheck, FirmwareFile, HardwareError, Role, Update, UpdateRules};
 
 const SIMPLE_UPDATE: &str = "#UpdateService.SimpleUpdate";
+const APPLY_TIME: &str = "@Redfish.OperationApplyTime";
 
 /// Separates the parts of an upload. It is too long to occur in an image by chance.
 const BOUNDARY: &str = "bessemer-7d1f0c5e9a3b48e6b2d4c8f16a90e753";
-
-/// An entry of the firmware inventory.
-#[derive(Debug, Default, PartialEq)]
-pub(super) struct Component {
-    path: String,
-    id: String,
-    /// The name by which it is listed.
-    pub(super) name: String,
-    pub(super) version: String,
-    is_spare: bool,
-}
 
 /// The ways in which a BMC gets a firmware image.
 pub(super) struct Methods {
@@ -55,75 +49,52 @@ impl Methods {
     }
 }
 
-pub(super) async fn components(
-    service: &Service,
-    updates: &Resource,
-) -> Result<Vec<Component>, HardwareError> {
-    let entries = service.members(updates, "/FirmwareInventory").await?;
-    let component = |entry: &Resource| Component {
-        path: entry.path.clone(),
-        id: entry.id(),
-        name: entry.label("/Name"),
-        version: entry.label("/Version"),
-        is_spare: false,
-    };
-    Ok(named(entries.iter().map(component).collect()))
+/// Whether the BMC runs NVIDIA's variant of OpenBMC, which other vendors also ship.
+fn is_nvidia(updates: &Resource) -> bool {
+    ["/Oem/Nvidia", "/Actions/Oem/Nvidia"].iter().any(|it| updates.body.pointer(it).is_some())
 }
 
-/// Marks spare images, and gives every component a name that tells it from the others.
-fn named(mut components: Vec<Component>) -> Vec<Component> {
-    // iDRAC lists an installed image again as `Current-…`.
-    let ids: Vec<_> = components.iter().map(|component| component.id.clone()).collect();
-    components.retain(|it| {
-        it.id
-            .strip_prefix("Current-")
-            .is_none_or(|rest| !ids.contains(&format!("Installed-{rest}")))
-    });
-    for component in &mut components {
-        let (id, name) = (component.id.to_ascii_lowercase(), component.name.to_ascii_lowercase());
-        let has = |text: &str, word: &str| {
-            text.split(|letter: char| !letter.is_ascii_alphabetic()).any(|it| it == word)
-        };
-        if let Some(word) = SPARE_WORDS.iter().find(|word| has(&id, word) || has(&name, word)) {
-            component.is_spare = true;
-            if !has(&name, word) {
-                component.name = format!("{} ({word})", component.name);
-            }
-        }
+/// See [`crate::Bmc::update_rules`].
+pub(super) async fn rules(machine: &Machine) -> Result<UpdateRules, HardwareError> {
+    let service = &machine.service;
+    let updates = service.linked(&service.root().await?, "/UpdateService").await?;
+    if updates.as_ref().is_some_and(is_nvidia) {
+        return Ok(UpdateRules { logic_needs_power_cycle: true, ..UpdateRules::STANDARD });
     }
-    let names: Vec<_> = components.iter().map(|component| component.name.clone()).collect();
-    for component in &mut components {
-        if component.name.is_empty()
-            || names.iter().filter(|name| **name == component.name).count() > 1
-        {
-            component.name.clone_from(&component.id);
-        }
+    Ok(machine.profile(&machine.system().await?).await?.updates)
+}
+
+/// The component that an image is for, and the machine that has it.
+struct Subject {
+    system: Resource,
+    profile: &'static Profile,
+    inventory: Vec<Component>,
+    /// Empty if the BMC lists none under the name, and decides by the image.
+    instances: Vec<Component>,
+    role: Role,
+}
+
+impl Subject {
+    async fn read(machine: &Machine, name: &str) -> Result<Self, HardwareError> {
+        let system = machine.system().await?;
+        let profile = machine.profile(&system).await?;
+        let inventory = firmware::components(&machine.service, &system).await?;
+        let instances: Vec<_> = select(&inventory, name).into_iter().cloned().collect();
+        let role = instances.first().map_or_else(|| Role::named(name), |it| it.role);
+        Ok(Self { system, profile, inventory, instances, role })
     }
-    components
-}
 
-/// The component with this id or listed name. Without one, the BMC decides by the image.
-fn find<'a>(components: &'a [Component], name: &str) -> Option<&'a Component> {
-    components
-        .iter()
-        .find(|it| it.id == name)
-        .or_else(|| components.iter().find(|it| it.name == name))
-}
-
-/// The machine's system, if its BMC may take that as the target for an update of `component`.
-async fn system_target(
-    machine: &Machine,
-    action: &Action,
-    component: &str,
-) -> Result<Option<String>, HardwareError> {
-    if component.eq_ignore_ascii_case("bmc") || !action.accepts("Targets") {
-        return Ok(None);
+    fn paths(&self) -> Vec<&str> {
+        self.instances.iter().filter_map(|it| it.path.as_deref()).collect()
     }
-    let own = machine.system().await?.path;
-    Ok(action.allows("Targets", &own).then_some(own))
+
+    /// Without a target, an image for such a component would replace the running one.
+    fn is_spare(&self) -> bool {
+        self.instances.iter().any(|it| it.is_spare)
+    }
 }
 
-/// Has the BMC fetch and install an image.
+/// Has the BMC fetch an image.
 pub(super) async fn fetch(
     machine: &Machine,
     component: &str,
@@ -142,115 +113,83 @@ pub(super) async fn fetch(
                 false,
             ));
         }
-        Some(_) | None => return Ok(Update::NeedsUpload),
+        Some(_) | None => return Ok(Update::NeedsUpload(0)),
     };
+    let subject = Subject::read(machine, component).await?;
     let mut body = json!({"ImageURI": image_uri(&action, url)});
     if action.requires("TransferProtocol") || !action.allowed("TransferProtocol").is_empty() {
         body["TransferProtocol"] = protocol.into();
     }
-    let components = components(service, &updates).await?;
-    if let Some(target) = find(&components, component) {
-        // Cisco lists a sentence in place of paths.
-        let mut allowed = action.allowed("Targets");
-        allowed.retain(|path| path.starts_with('/') && !path.contains(' '));
-        if action.accepts("Targets")
-            && (allowed.is_empty() || allowed.iter().any(|path| same_path(path, &target.path)))
-        {
-            body["Targets"] = json!([target.path]);
-        } else if target.is_spare {
-            // Without a target, the running image would be replaced.
-            return Err(updates.request.failed(
-                format!("the BMC does not allow `{component}` as the target of an update"),
-                false,
-            ));
-        }
+    if subject.profile.update_dialect == UpdateDialect::Dell && action.has_apply_time("OnReset") {
+        body[APPLY_TIME] = "OnReset".into();
     }
     // AMI's parameter.
-    if let Some(kind) =
-        action.allowed("UpdateComponent").iter().find(|kind| kind.eq_ignore_ascii_case(component))
-    {
+    let kinds = action.allowed("UpdateComponent");
+    if let Some(kind) = kinds.iter().find(|kind| kind.eq_ignore_ascii_case(component)) {
         body["UpdateComponent"] = (*kind).into();
     }
-    let mut other = None;
-    if body.get("Targets").is_none()
-        && let Some(system) = system_target(machine, &action, component).await?
-    {
-        let targeted = other.insert(body.clone());
-        targeted["Targets"] = json!([system]);
+    let mut refusal = None;
+    for targets in fetch_targets(machine, &action, &subject).await {
+        let mut body = body.clone();
+        if !targets.is_empty() {
+            body["Targets"] = json!(targets);
+        }
+        let answer = service.post(&action.target, &body, entitled).await?;
+        // bmcweb offers the action, and refuses every URL.
+        if upload.is_some() && answer.mentions(&["ActionParameterNotSupported"]) {
+            refusal = None;
+        } else if !answer.is_bad_request() {
+            return flash::started(&updates, answer);
+        } else if refusal.is_none() || targets.is_empty() {
+            refusal = Some(answer.refusal());
+        }
+    }
+    match refusal {
+        Some(refusal) => Err(refusal),
+        None if upload.is_some() => Ok(Update::NeedsUpload(0)),
+        None => Err(updates.request.failed(
+            format!("the BMC does not allow `{component}` as the target of an update"),
+            false,
+        )),
+    }
+}
+
+/// The lists of targets for `SimpleUpdate`, in the order in which they are tried.
+async fn fetch_targets<'a>(
+    machine: &Machine,
+    action: &Action,
+    subject: &'a Subject,
+) -> Vec<Vec<&'a str>> {
+    // Cisco lists a sentence in place of paths.
+    let mut allowed = action.allowed("Targets");
+    allowed.retain(|path| path.starts_with('/') && !path.contains(' '));
+    let is_allowed = |path: &&str| {
+        action.accepts("Targets")
+            && (allowed.is_empty() || allowed.iter().any(|it| same_path(it, path)))
+    };
+    let takes_targets = match subject.profile.update_dialect {
+        UpdateDialect::Dell => false,
+        UpdateDialect::Hpe => subject.is_spare() || subject.role == Role::Device,
+        UpdateDialect::Standard | UpdateDialect::Supermicro => true,
+    };
+    let own = Some(subject.paths())
+        .filter(|paths| takes_targets && !paths.is_empty() && paths.iter().all(is_allowed));
+    if subject.is_spare() {
+        return Vec::from_iter(own);
+    }
+    let system = Some(subject.system.path.as_str())
+        .filter(|path| takes_targets && subject.role != Role::Bmc && is_allowed(path));
+    let mut general = vec![Vec::new()];
+    if let Some(system) = system {
         // Without a target, the image could go to another system of the BMC.
-        if machine.system_paths().await.is_ok_and(|all| all.len() > 1) {
-            std::mem::swap(targeted, &mut body);
+        let is_shared = machine.system_paths().await.is_ok_and(|all| all.len() > 1);
+        if is_shared && own.is_some() {
+            general.clear();
+        } else {
+            general.insert(usize::from(!is_shared), vec![system]);
         }
     }
-    let mut answer = service.post(&action.target, &body, entitled).await?;
-    // Some take only components as targets, and some need a target. Neither says so.
-    if let Some(other) = other.filter(|_| answer.is_bad_request()) {
-        let second = service.post(&action.target, &other, entitled).await?;
-        if other.get("Targets").is_none() || !second.is_bad_request() {
-            answer = second;
-        }
-    }
-    Ok(flash::follow(service, &updates, &components, answer)
-        .await?
-        .map_or(Update::Done, Update::Staged))
-}
-
-/// Sends an image (DSP0266 12.6.2).
-pub(super) async fn upload(
-    service: &Service,
-    component: &str,
-    file: FirmwareFile,
-    entitled: FenceCheck<'_>,
-) -> Result<Option<StagedTask>, HardwareError> {
-    let Methods { updates, upload, .. } = Methods::read(service).await?;
-    let (path, is_multipart) = updates.required("/MultipartHttpPushUri", upload, false)?;
-    let components = components(service, &updates).await?;
-    let (content_type, head, tail) = if is_multipart {
-        let parameters = json!({"Targets": upload_targets(service, &components, component).await?});
-        (
-            format!("multipart/form-data; boundary={BOUNDARY}"),
-            form_head(&parameters, &file.name),
-            format!("\r\n--{BOUNDARY}--\r\n"),
-        )
-    } else {
-        ("application/octet-stream".to_owned(), String::new(), String::new())
-    };
-    let size_bytes = (head.len() + tail.len()) as u64 + file.size_bytes;
-    let content = stream::iter([Ok(head.into_bytes())])
-        .chain(file.content)
-        .chain(stream::iter([Ok(tail.into_bytes())]));
-    flash::follow(
-        service,
-        &updates,
-        &components,
-        service
-            .upload(&path, &content_type, (size_bytes, Body::wrap_stream(content)), entitled)
-            .await?,
-    )
-    .await
-}
-
-/// A multipart form up to the content of its file.
-fn form_head(parameters: &Value, file_name: &str) -> String {
-    let name = file_name
-        .replace(|letter: char| !letter.is_ascii_alphanumeric() && !".-_".contains(letter), "_");
-    format!(
-        "--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"UpdateParameters\"\r\nContent-Type: application/json\r\n\r\n{parameters}\r\n\
-         --{BOUNDARY}\r\nContent-Disposition: form-data; name=\"UpdateFile\"; filename=\"{name}\"\r\n\
-         Content-Type: application/octet-stream\r\n\r\n"
-    )
-}
-
-/// The version of the component with this id or listed name.
-pub(super) async fn version(
-    service: &Service,
-    name: &str,
-) -> Result<Option<String>, HardwareError> {
-    let Some(updates) = service.linked(&service.root().await?, "/UpdateService").await? else {
-        return Ok(None);
-    };
-    let components = components(service, &updates).await?;
-    Ok(find(&components, name).map(|it| it.version.clone()).filter(|it| !it.is_empty()))
+    own.into_iter().chain(general).collect()
 }
 
 /// Cisco describes the form `IP:/PATH` in place of allowable values. It has no room for a port.
@@ -262,69 +201,133 @@ fn image_uri(action: &Action, url: &str) -> String {
     }
 }
 
-/// Packages name the running images that they replace, and BMCs refuse most of those as targets.
-async fn upload_targets(
-    service: &Service,
-    components: &[Component],
-    name: &str,
-) -> Result<Vec<String>, HardwareError> {
-    let target = find(components, name);
-    if let Some(spare) = target.filter(|it| it.is_spare) {
-        return Ok(vec![spare.path.clone()]);
+/// Sends an image (DSP0266 12.6.2), with the parameters that have the number `form`.
+pub(super) async fn upload(
+    machine: &Machine,
+    component: &str,
+    form: usize,
+    file: FirmwareFile,
+    entitled: FenceCheck<'_>,
+) -> Result<Update, HardwareError> {
+    let service = &machine.service;
+    let Methods { updates, upload, .. } = Methods::read(service).await?;
+    let (path, is_multipart) = updates.required("/MultipartHttpPushUri", upload, false)?;
+    let subject = Subject::read(machine, component).await?;
+    if subject.is_spare()
+        && (!is_multipart || subject.profile.update_dialect == UpdateDialect::Dell)
+    {
+        let text = format!("the BMC does not allow `{component}` as the target of an update");
+        return Err(updates.request.failed(text, false));
     }
-    // On NVIDIA's Grace Blackwell trays, a second controller holds the UEFI and the GPU firmware.
-    let id = target.map_or(name, |it| &it.id);
-    let is_on_tray = components.iter().any(|it| it.id == "HGX_FW_CPU_0")
-        && (id.starts_with("HGX_") || ["UEFI", "bios"].contains(&id));
-    let tray = if is_on_tray {
-        service.optional("/redfish/v1/Chassis/HGX_Chassis_0").await?
-    } else {
-        None
+    let forms = match is_multipart {
+        true => upload_forms(service, &updates, &subject).await?,
+        false => Vec::new(),
     };
-    Ok(tray.map(|it| it.path).into_iter().collect())
+    let (content_type, head, tail) = match forms.get(form).or_else(|| forms.last()) {
+        Some(parameters) => (
+            format!("multipart/form-data; boundary={BOUNDARY}"),
+            form_head(parameters, &file.name),
+            format!("\r\n--{BOUNDARY}--\r\n"),
+        ),
+        None => ("application/octet-stream".to_owned(), String::new(), String::new()),
+    };
+    let size_bytes = (head.len() + tail.len()) as u64 + file.size_bytes;
+    let content = stream::iter([Ok(head.into_bytes())])
+        .chain(file.content)
+        .chain(stream::iter([Ok(tail.into_bytes())]));
+    let content = (size_bytes, Body::wrap_stream(content));
+    let answer = service.upload(&path, &content_type, content, entitled).await?;
+    match (refuses_form(&answer), form + 1 < forms.len()) {
+        (false, _) => flash::started(&updates, answer),
+        (true, true) => Ok(Update::NeedsUpload(form + 1)),
+        (true, false) => Err(answer.request.failed(answer.summary(), false)),
+    }
 }
 
-/// Whether a running component has another version. BMCs also list images that they have only
-/// received, and hide a component while they write it.
-pub(super) fn has_new_version(before: &[Component], now: &[Component]) -> bool {
-    now.iter()
-        .filter(|it| !it.is_spare && !it.version.is_empty())
-        .any(|new| before.iter().any(|old| old.path == new.path && old.version != new.version))
+/// bmcweb answers 500 if it has no service for the target, and would do so for every repeat.
+fn refuses_form(answer: &Answer) -> bool {
+    answer.is_bad_request() || answer.status == StatusCode::INTERNAL_SERVER_ERROR
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn inventory(entries: &[(&str, &str)]) -> Vec<Component> {
-        named(
-            entries
-                .iter()
-                .map(|(id, name)| Component {
-                    id: (*id).to_owned(),
-                    name: (*name).to_owned(),
-                    ..Component::default()
-                })
-                .collect(),
-        )
+/// The values for `UpdateParameters`, in the order in which they are tried.
+async fn upload_forms(
+    service: &Service,
+    updates: &Resource,
+    subject: &Subject,
+) -> Result<Vec<Value>, HardwareError> {
+    let targets = |paths: &[&str]| json!({"Targets": paths});
+    let paths = subject.paths();
+    if subject.is_spare() {
+        return Ok(vec![targets(&paths)]);
     }
-
-    #[test]
-    fn spare_images_and_generic_names_are_told_apart() {
-        let components = inventory(&[
-            ("Current-1-2.0", "BIOS"),
-            ("Installed-1-2.0", "BIOS"),
-            ("Previous-1-1.0", "BIOS"),
-            ("8", "Redundant System ROM"),
-            ("FW_BMC_0", "Software Inventory"),
-            ("FW_CPLD_0", "Software Inventory"),
-        ]);
-        let names: Vec<_> = components.iter().map(|component| component.name.as_str()).collect();
-        assert_eq!(
-            names,
-            ["BIOS", "BIOS (previous)", "Redundant System ROM", "FW_BMC_0", "FW_CPLD_0"]
-        );
-        assert_eq!(find(&components, "BIOS").unwrap().id, "Installed-1-2.0");
-        assert!(find(&components, "Software Inventory").is_none());
+    let managers = service.manager_paths(&subject.system).await?;
+    let manager = managers.first().map(String::as_str).filter(|_| subject.role == Role::Bmc);
+    let is_twin = |it: &&Component| it.role == subject.role && !it.is_spare && it.path.is_some();
+    let listed = match subject.role {
+        // `bios` and `bmc` are not in the inventory, which has them under the vendor's names.
+        Role::Bios | Role::Bmc if paths.is_empty() => {
+            subject.inventory.iter().find(is_twin).and_then(|it| it.path.as_deref())
+        }
+        Role::Bios | Role::Bmc | Role::Logic | Role::Device => None,
+    };
+    let own = if paths.is_empty() { Vec::from_iter(listed) } else { paths };
+    // Packages name the running images that they replace, and many BMCs refuse those as targets.
+    let tray = tray_of(service, subject).await?;
+    let mut forms = vec![targets(&Vec::from_iter(tray.as_deref()))];
+    forms.extend(manager.map(|it| targets(&[it])));
+    forms.extend((!own.is_empty()).then(|| targets(&own)));
+    match subject.profile.update_dialect {
+        UpdateDialect::Dell => return Ok(vec![json!({"Targets": [], APPLY_TIME: "OnReset"})]),
+        UpdateDialect::Supermicro => {
+            let bios = subject.system.link("/Bios")?.filter(|_| subject.role == Role::Bios);
+            let paths = manager.or(bios).map_or(own, |it| vec![it]);
+            return Ok(supermicro_forms(subject.role, &paths));
+        }
+        UpdateDialect::Standard | UpdateDialect::Hpe => {}
     }
+    // Without it, NVIDIA's parts refuse an older version.
+    if is_nvidia(updates) {
+        forms.insert(0, forms[0].clone());
+        forms[0]["ForceUpdate"] = true.into();
+    }
+    Ok(forms)
+}
+
+/// The flags that keep the configuration differ between boards, so every form has some.
+fn supermicro_forms(role: Role, targets: &[&str]) -> Vec<Value> {
+    let form = |part: &str, kept: &[&str]| {
+        let flags: Value = kept.iter().map(|it| (format!("Preserve{it}"), true)).collect();
+        json!({"Targets": targets, APPLY_TIME: "Immediate", "Oem": {"Supermicro": {part: flags}}})
+    };
+    match role {
+        Role::Bmc => vec![form("BMC", &["Cfg", "Sdr", "Ssl"])],
+        Role::Bios => vec![
+            form("BIOS", &["ME", "NVRAM", "SMBIOS"]),
+            form("BIOS", &["SMBIOS", "OA", "SETUPCONF", "SETUPPWD", "SECBOOTKEY", "BOOTCONF"]),
+            form("BIOS", &["SMBIOS", "BOOTCONF"]),
+        ],
+        Role::Logic | Role::Device => vec![json!({"Targets": targets, APPLY_TIME: "Immediate"})],
+    }
+}
+
+/// On NVIDIA's Grace Blackwell trays, a second controller holds the UEFI and the GPU firmware.
+async fn tray_of(service: &Service, subject: &Subject) -> Result<Option<String>, HardwareError> {
+    let is_on_tray = subject.inventory.iter().any(|it| it.id == "HGX_FW_CPU_0")
+        && (subject.role == Role::Bios
+            || subject.instances.iter().any(|it| it.id.starts_with("HGX_")));
+    if !is_on_tray {
+        return Ok(None);
+    }
+    Ok(service.optional("/redfish/v1/Chassis/HGX_Chassis_0").await?.map(|it| it.path))
+}
+
+/// A multipart form up to the content of its file.
+fn form_head(parameters: &Value, file_name: &str) -> String {
+    let name = file_name
+        .replace(|letter: char| !letter.is_ascii_alphanumeric() && !".-_".contains(letter), "_");
+    format!(
+        "--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"UpdateParameters\"\r\nContent-Type: application/json\r\n\r\n{parameters}\r\n\
+         --{BOUNDARY}\r\nContent-Disposition: form-data; name=\"UpdateFile\"; filename=\"{name}\"\r\n\
+         Content-Type: application/octet-stream\r\n\r\n"
+    )
 }

@@ -1,9 +1,11 @@
 //! The fleet's firmware by model and version, and its drift.
 
+use std::time::SystemTime;
+
 use axum::extract::{Query, State};
 use axum::response::Html;
 use bessemer_proto::{message, v1};
-use bessemer_wire::firmware::differences_in_words;
+use bessemer_wire::firmware::{ages_in_words, differences_in_words};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -70,6 +72,7 @@ fn model(model: &v1::ModelFirmware) -> Markup {
             h2 { (name) }
             p.note {
                 (grouped(model.node_count.into())) @if model.node_count == 1 { " node" } @else { " nodes" }
+                @if !model.readings.is_empty() { ", read " (ages_in_words(model, None, SystemTime::now())) " ago" }
                 @if model.unread_count > 0 {
                     ", " (grouped(model.unread_count.into())) " not read yet; "
                     (with_code("`bessemer firmware refresh` reads them"))
@@ -85,15 +88,15 @@ fn model(model: &v1::ModelFirmware) -> Markup {
             }
             @if !model.groups.is_empty() {
                 div.scroll tabindex="0" { table {
-                    thead { tr { th { "Drift" } th { "Baseline" } th { "Differences" } th { "Nodes" } } }
-                    tbody { @for it in &model.groups { (group(it)) } }
+                    thead { tr { th { "Drift" } th { "Baseline" } th { "Read" } th { "Differences" } th { "Nodes" } } }
+                    tbody { @for it in &model.groups { (group(model, it)) } }
                 } }
             }
         }
     }
 }
 
-fn group(group: &v1::DriftGroup) -> Markup {
+fn group(model: &v1::ModelFirmware, group: &v1::DriftGroup) -> Markup {
     let phase = match group.drift.as_str() {
         "equal" => Phase::Active,
         "different" => Phase::Failed,
@@ -104,6 +107,7 @@ fn group(group: &v1::DriftGroup) -> Markup {
         tr {
             td { (chip(phase, &group.drift)) }
             td { (group.baseline) }
+            td.nowrap { (ages_in_words(model, Some(group), SystemTime::now())) }
             td { @for line in differences_in_words(group) { div { (with_code(&line)) } } }
             td {
                 @for node in group.nodes.iter().take(NAMED_MAX) { a.nowrap href=(format!("/nodes/{node}")) { (node) } " " }

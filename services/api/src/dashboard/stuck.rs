@@ -180,9 +180,10 @@ fn step_advice(step: &Step) -> &'static str {
         Step::PrepareImage => "See Images: the image cache's log has the source's responses",
         Step::Hold(_) => "Unhold the node when the work on it is done, or abort",
         Step::Wait(_) => "Nothing: the step ends by itself",
-        Step::WaitForBoot(_) | Step::RunInstaller | Step::TearDownInstaller => {
-            "Look at the machine's console"
-        }
+        Step::WaitForBoot(_)
+        | Step::WaitForSystem
+        | Step::RunInstaller
+        | Step::TearDownInstaller => "Look at the machine's console",
         Step::PinContainer | Step::PrepareKickstart | Step::RunPlaybook => {
             "Read the conductor's log"
         }

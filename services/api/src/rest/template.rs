@@ -2,17 +2,17 @@
 
 use super::asked::RequestContext;
 
-use bessemer_domain::model::node::Trait;
+use bessemer_domain::model::node::{STEP_INTERFACES, Trait};
 use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, open_template};
+use bessemer_wire::step_list::{self, StepList};
 use bessemer_wire::{ApiError, mask, template};
 use serde_json::{Value, json};
 
 use super::collection::{Collection, Test};
 use super::fault::Fault;
-use super::node::steps::{requested, steps_of};
 use super::query::Query;
 use super::resource::{Context, Field, Resource};
 use super::shown::{FieldValue, text, texts};
@@ -22,9 +22,6 @@ use crate::operations::resource::Kind;
 use crate::operations::template::{TEMPLATES, find};
 
 type F = Field<Template>;
-
-const INTERFACES: [&str; 7] =
-    ["bios", "deploy", "firmware", "management", "power", "raid", "vendor"];
 
 const DEPLOY_TEMPLATES_SINCE: u16 = 55;
 const RUNBOOKS_SINCE: u16 = 92;
@@ -76,7 +73,8 @@ fn shown_steps<'a>(template: &'a Template, context: &Context<'_>) -> FieldValue<
 }
 
 /// Gives a step its secrets back if the client has left its arguments as they were shown.
-fn with_secrets(given: &[Value], found: Option<&TemplateSpec>) -> Vec<Value> {
+fn with_secrets(given: &Value, found: Option<&TemplateSpec>) -> Value {
+    let Value::Array(given) = given else { return given.clone() };
     let restore = |mut step: Value| {
         let mut stored = found.iter().flat_map(|it| &it.steps).filter(|it| {
             step["step"] == it.by_interface().1 && step["args"] == json!(mask::masked(&it.args))
@@ -166,22 +164,26 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
             }
             owner.clear();
         }
-        let given = &with_secrets(steps_of("steps", fields.get("steps"))?, found);
-        let (orders, steps) = match found.filter(|found| steps(found) == *fields.get("steps")) {
+        let StepList { steps, orders } = match found.filter(|it| steps(it) == *fields.get("steps"))
+        {
             // The client sent the steps back unchanged, with their secrets masked.
-            Some(found) => (found.orders.clone(), template::spec_to_proto(found).steps),
-            None if IS_RUNBOOK => ordered(given)?,
-            None => (
-                Vec::new(),
-                given.iter().map(|step| requested("steps", step)).collect::<Result<_, _>>()?,
-            ),
+            Some(found) => StepList {
+                steps: template::spec_to_proto(found).steps,
+                orders: found.orders.clone(),
+            },
+            None => {
+                let required: &[_] =
+                    if IS_RUNBOOK { &["interface", "order"] } else { &["interface"] };
+                step_list::read("steps", &with_secrets(fields.get("steps"), found), required)?
+            }
         };
-        if let Some(step) = steps.iter().find(|step| !INTERFACES.contains(&step.interface.as_str()))
+        if let Some(step) =
+            steps.iter().find(|it| !STEP_INTERFACES.contains(&it.interface.as_str()))
         {
             return Err(Fault::bad_request(format!(
                 "interface `{}` of a step is not one of: {}",
                 step.interface,
-                INTERFACES.join(", ")
+                STEP_INTERFACES.join(", ")
             )));
         }
         let mut spec = v1::TemplateSpec {
@@ -212,23 +214,4 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
     fn test(_query: &mut Query, _state: &State) -> Result<Test<Self>, Fault> {
         Ok(Box::new(|template: &TemplateSpec| template.kind == Self::PURPOSE))
     }
-}
-
-/// Sorts a runbook's steps by `order`.
-fn ordered(steps: &[Value]) -> Result<(Vec<u32>, Vec<v1::RequestedStep>), Fault> {
-    let mut ordered = Vec::new();
-    for step in steps {
-        let mut step = step.clone();
-        let order = step.as_object_mut().and_then(|step| step.remove("order"));
-        let Some(order) = order.as_ref().and_then(value::whole) else {
-            return Err(Fault::bad_request(format!("steps holds {step}, which lacks `order`")));
-        };
-        ordered.push((order, requested("steps", &step)?));
-    }
-    ordered.sort_by_key(|(order, _)| *order);
-    let (mut orders, steps): (Vec<_>, Vec<_>) = ordered.into_iter().unzip();
-    if orders.iter().zip(1..).all(|(order, place)| *order == place) {
-        orders.clear();
-    }
-    Ok((orders, steps))
 }

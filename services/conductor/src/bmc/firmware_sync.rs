@@ -1,4 +1,4 @@
-//! Reads the firmware of this conductor's nodes, on a timer and on request, and records changes.
+//! Reads the firmware of this conductor's nodes, on a timer and on request, and records it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,9 +9,9 @@ use bessemer_domain::model::node::{
     Firmware, FirmwareComponent, HardwareType, JsonMap, Node, ProvisionState,
 };
 use bessemer_domain::model::site::settings::FIRMWARE_INTERVAL;
-use bessemer_domain::process::firmware_sync::is_due;
+use bessemer_domain::process::firmware_sync::{confirms, is_due};
 use bessemer_domain::{CommandBody, Rejection};
-use bessemer_hardware::{self as hardware, HardwareError};
+use bessemer_hardware::{self as hardware, Component, HardwareError, Role};
 use bessemer_runtime::chain;
 use bessemer_wire::redact;
 use futures::FutureExt;
@@ -19,9 +19,10 @@ use futures::future::{BoxFuture, Shared};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::gate::Gate;
+use super::gate::{Bmc, Gate};
 use super::identity::BmcError;
 use super::rejected_logins::RejectedLogins;
+use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
 
 /// The most readings at a time.
@@ -44,7 +45,7 @@ pub(crate) enum ReadError {
     Unidentified,
     #[error("the BMC reports no versions and no settings")]
     Empty,
-    #[error("the BMC has not answered within {} s", READ_TIMEOUT.as_secs())]
+    #[error("the BMC has not answered in time")]
     Silent,
     #[error(transparent)]
     Rejected(#[from] Rejection),
@@ -82,20 +83,21 @@ impl FirmwareSync {
             // The BMC is left to a running step.
             let idle = own.filter(|it| is_verified(it) && it.current_step().is_none());
             for node in idle.filter(|it| is_due(it.id, interval, &seconds)) {
-                drop(self.read(node));
+                drop(self.read(node, confirms(node.id, interval, seconds.end)));
             }
         }
     }
 
     /// Starts a reading, or joins the one in progress. It continues if its callers go away.
-    pub(crate) fn read(self: &Arc<Self>, node: &Node) -> Reading {
+    /// See [`record`] for `confirms`.
+    pub(crate) fn read(self: &Arc<Self>, node: &Node, confirms: bool) -> Reading {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let start = || {
             let sync = Arc::clone(self);
             let node = node.clone();
             let reading = async move {
                 let slot = sync.slots.acquire().await;
-                let result = timeout(READ_TIMEOUT, sync.record(&node)).await;
+                let result = timeout(READ_TIMEOUT, sync.record(&node, confirms)).await;
                 drop(slot);
                 sync.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&node.id);
                 result.unwrap_or(Err(ReadError::Silent)).map_err(|error| {
@@ -110,33 +112,45 @@ impl FirmwareSync {
         running.entry(node.id).or_insert_with(start).clone()
     }
 
-    async fn record(&self, node: &Node) -> Result<bool, ReadError> {
-        let cluster = &self.gate.cluster;
+    async fn record(&self, node: &Node, confirms: bool) -> Result<bool, ReadError> {
         let bmc = self.gate.bmc(node.id, Epoch(node.epoch())).map_err(BmcError::from)?;
         let read = self.rejected_logins.guard(node, bmc.firmware()).await;
-        let mut firmware = from_hardware(read.map_err(ReadError::Bmc)?);
-        if firmware == Firmware::default() {
-            return Err(ReadError::Empty);
-        }
-        if !cluster.replica.look(|state| state.is_new_firmware(node.id, &firmware)) {
-            return Ok(false);
-        }
-        if !bmc.is_identified().await? {
-            return Err(ReadError::Unidentified);
-        }
-        if !firmware.bios.is_empty() {
-            firmware.bios_registry = bmc.bios_registry().await.unwrap_or_default();
-        }
-        let command = CommandBody::SyncFirmware {
-            node: node.id,
-            conductor: cluster.own.id.clone(),
-            incarnation: cluster.own.incarnation,
-            recorded: node.firmware,
-            firmware: Box::new(firmware),
-        };
-        cluster.propose(command).await?;
-        Ok(true)
+        record(&self.gate.cluster, &bmc, node, read.map_err(ReadError::Bmc)?, confirms).await
     }
+}
+
+/// Records a reading, and returns whether the firmware has changed. `node` precedes the reading.
+/// With `confirms`, an unchanged one is reported too, so that its age is known.
+pub(crate) async fn record(
+    cluster: &Cluster,
+    bmc: &Bmc<'_>,
+    node: &Node,
+    firmware: hardware::Firmware,
+    confirms: bool,
+) -> Result<bool, ReadError> {
+    let mut firmware = from_hardware(firmware);
+    if firmware == Firmware::default() {
+        return Err(ReadError::Empty);
+    }
+    let is_new = cluster.replica.look(|state| state.is_new_firmware(node.id, &firmware));
+    if !is_new && !confirms {
+        return Ok(false);
+    }
+    if is_new && !bmc.is_identified().await? {
+        return Err(ReadError::Unidentified);
+    }
+    if is_new && !firmware.bios.is_empty() {
+        firmware.bios_registry = bmc.bios_registry().await.unwrap_or_default();
+    }
+    let command = CommandBody::SyncFirmware {
+        node: node.id,
+        conductor: cluster.own.id.clone(),
+        incarnation: cluster.own.incarnation,
+        recorded: node.firmware,
+        firmware: is_new.then(|| Box::new(firmware)),
+    };
+    cluster.propose(command).await?;
+    Ok(is_new)
 }
 
 /// Whether the node has a BMC, or simulates one, whose login `manage` has verified.
@@ -148,11 +162,21 @@ fn is_verified(node: &Node) -> bool {
 /// A BMC's report as it is recorded: without passwords, and as yet without the BIOS registry.
 pub(crate) fn from_hardware(mut firmware: hardware::Firmware) -> Firmware {
     redact::bios(&mut firmware.bios);
-    let component = |(name, version)| FirmwareComponent { name, version };
+    let mut components = Vec::<FirmwareComponent>::new();
+    for Component { name, version, role, slot, former_name, .. } in firmware.components {
+        let twin = components.iter().position(|it| it.name == name && it.version == version);
+        let index = twin.unwrap_or_else(|| {
+            let is_bmc = role == Role::Bmc;
+            components.push(FirmwareComponent { name, version, is_bmc, ..Default::default() });
+            components.len() - 1
+        });
+        components[index].slots.extend(slot);
+        components[index].former_names.extend(former_name);
+    }
     Firmware {
         bios: firmware.bios,
         secure_boot: firmware.secure_boot,
         bios_registry: JsonMap::new(),
-        components: firmware.components.into_iter().map(component).collect(),
+        components,
     }
 }

@@ -13,11 +13,11 @@ use bessemer_runtime::chain;
 
 use super::gate::Gate;
 use super::identity::BmcError;
-use super::stop;
+use super::stop::{self, Stop};
 use crate::agent::sessions::Agents;
 use crate::bmc::boot_source::{once, renew_boot_source, set_boot_mode};
 use crate::cluster::epoch::Epoch;
-use crate::logs::Logs;
+use crate::logs::{Logs, Source};
 use crate::progress::ProgressBoard;
 use crate::retry;
 
@@ -84,9 +84,17 @@ pub(crate) async fn set(
     let mut backoff = retry::backoff();
     let note = control.progress.retry_note(node);
     let mut last_error = "no conductor handled it in time".to_owned();
+    let stop = control.gate.cluster.replica.look(|state| {
+        state.node(node).map(|node| match target {
+            PowerTarget::ShutDown => Stop::patient(state, node),
+            PowerTarget::Off if stop::ends_plan(node) => Stop::for_operation(state, node),
+            _ => Stop::immediate(node),
+        })
+    });
+    let request = Request { target, boot_device, until, stop: stop.as_ref() };
     let mut is_due = is_left_running || !is_late() || was_begun(control, node, epoch, target).await;
     while is_due {
-        let error = match change_power(control, node, epoch, target, boot_device, until).await {
+        let error = match change_power(control, node, epoch, request).await {
             Ok(state) => return Ok(state),
             Err(error) => error,
         };
@@ -142,7 +150,8 @@ pub(crate) async fn inject_nmi(
     if is_late() {
         return Err(given_up("no conductor handled it in time"));
     }
-    let sent = change_power(control, node, epoch, PowerTarget::Nmi, None, until).await;
+    let request = Request { target: PowerTarget::Nmi, boot_device: None, until, stop: None };
+    let sent = change_power(control, node, epoch, request).await;
     sent.map_err(|error| {
         // The request may have arrived, and only the response been lost.
         let doubt =
@@ -161,9 +170,11 @@ async fn was_begun(
 ) -> bool {
     let goes_on_first = match target {
         PowerTarget::On => true,
-        PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::Reboot | PowerTarget::SoftReboot => {
-            false
-        }
+        PowerTarget::Off
+        | PowerTarget::SoftOff
+        | PowerTarget::ShutDown
+        | PowerTarget::Reboot
+        | PowerTarget::SoftReboot => false,
         PowerTarget::Nmi => return false,
     };
     let recorded =
@@ -191,28 +202,38 @@ async fn is_on(control: &PowerControl, node: NodeId, epoch: Epoch) -> Option<boo
     control.gate.bmc(node, epoch).ok()?.is_on().await.ok()
 }
 
+#[derive(Clone, Copy)]
+struct Request<'a> {
+    target: PowerTarget,
+    boot_device: Option<BootOnce>,
+    until: Timestamp,
+    /// The way to power the machine off, for the targets that may force it.
+    stop: Option<&'a Stop>,
+}
+
 async fn change_power(
     control: &PowerControl,
     node: NodeId,
     epoch: Epoch,
-    target: PowerTarget,
-    boot_device: Option<BootOnce>,
-    until: Timestamp,
+    Request { target, boot_device, until, stop }: Request<'_>,
 ) -> Result<PowerState, BmcError> {
     let logs = control.logs.clone();
     let scope = Scope::default().observed_by(move |exchange| logs.append_exchange(node, exchange));
     let bmc = control.gate.bmc(node, epoch)?.within(scope);
-    let (medium, may_run) = control.gate.cluster.replica.look(|state| {
-        let Some(node) = state.node(node) else { return (None, false) };
-        (stop::medium_to_eject(state, node), super::false_off::may_run(node))
-    });
+    let medium =
+        control.gate.cluster.replica.look(|state| stop::medium_to_eject(state, state.node(node)?));
     if matches!(target, PowerTarget::Reboot | PowerTarget::SoftReboot) {
         bmc.check_restart()?;
     }
     match target {
         PowerTarget::On => {}
-        PowerTarget::Off | PowerTarget::Reboot => {
-            stop::power_off(&bmc, &*control.agents, node, may_run).await?;
+        PowerTarget::Off | PowerTarget::ShutDown | PowerTarget::Reboot => {
+            if let Some(stop) = stop {
+                stop.power_off(&bmc, &*control.agents).await?;
+                if let Some(cause) = stop.cause_of_force() {
+                    control.logs.append(node, Source::Conductor, cause);
+                }
+            }
         }
         PowerTarget::SoftOff | PowerTarget::SoftReboot => {
             bmc.shut_down().await?;
@@ -254,10 +275,12 @@ async fn change_power(
             bmc.start(target == PowerTarget::SoftReboot).await?
         }
         // The request comes from a plan that failed.
-        PowerTarget::Off | PowerTarget::SoftOff if bmc.stays_on() && bmc.is_on().await? => {
+        PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::ShutDown
+            if bmc.stays_on() && bmc.is_on().await? =>
+        {
             return Ok(PowerState::On);
         }
-        PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::Nmi => {}
+        PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::ShutDown | PowerTarget::Nmi => {}
     }
     Ok(target.state())
 }

@@ -107,7 +107,7 @@ impl ConductorBmcService for BmcRequests {
         &self,
         request: Request<RefreshFirmwareRequest>,
     ) -> Result<Response<RefreshFirmwareResponse>, Status> {
-        let reading = self.firmware.read(&self.node(&request.get_ref().node)?);
+        let reading = self.firmware.read(&self.node(&request.get_ref().node)?, true);
         let limit = deadline::of_call(request.metadata());
         let read = in_time(limit, "the BMC", Status::failed_precondition, reading).await?;
         let mut response = RefreshFirmwareResponse::default();

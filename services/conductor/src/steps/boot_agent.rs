@@ -9,15 +9,17 @@ use bessemer_domain::{CommandBody, Reason};
 use bessemer_hardware::{BootDevice, BootStatus};
 
 use reqwest::Url;
-use tokio::time::timeout;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use super::boot_settings::{self, Booting};
-use super::context::{Context, bmc, node_of};
+use super::context::{Context, bmc, node_of, read};
 use super::job::{Failure, Job};
 use super::{boot_wait, checkpoint, machine};
 use crate::agent::sessions::Session;
 use crate::bmc::boot_source::{base_url, once};
+use crate::bmc::stop::Stop;
 use crate::boots::{Evidence, Route, is_self_test};
 use crate::http::boot_part::Part;
 use crate::http::network_boot::iso_path;
@@ -78,8 +80,12 @@ async fn after_own_restart(context: &Context, job: &Job) -> Result<Option<Sessio
 
 /// The session of a new agent. A boot that stalls is repeated.
 pub(super) async fn booted(context: &Context, job: &Job) -> Result<Session, Failure> {
+    // Unknown for a boot that a predecessor has started.
+    let started_at = Mutex::new(None);
     let start = || async {
-        let has_called_back = boot(context, job).await? && node_of(context, job)?.agent.is_some();
+        let is_inherited = boot(context, job).await?;
+        *started_at.lock().await = (!is_inherited).then(Instant::now);
+        let has_called_back = is_inherited && node_of(context, job)?.agent.is_some();
         if has_called_back
             && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_err()
         {
@@ -89,7 +95,15 @@ pub(super) async fn booted(context: &Context, job: &Job) -> Result<Session, Fail
         Ok(())
     };
     let arrival = || context.agents.connected(job.node);
-    Box::pin(boot_wait::with_retries(context, job, "no agent called back", start, arrival)).await
+    let awaited = "no agent called back";
+    let session = Box::pin(boot_wait::with_retries(context, job, awaited, start, arrival)).await?;
+    if let Some(started_at) = started_at.into_inner()
+        && !machine::is_simulated(&*node_of(context, job)?)
+    {
+        let seconds = u32::try_from(started_at.elapsed().as_secs() + 1).unwrap_or(u32::MAX);
+        machine::record(context, job, vec![MachineFact::BootTime(seconds)]).await?;
+    }
+    Ok(session)
 }
 
 /// The session of the agent that the machine is booting; `None` if that boot stalls.
@@ -108,6 +122,7 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<bool, Failure> 
     if !is_inherited {
         // The deadline includes the boots by now, and a BMC that fails must not use that time up.
         let limit = job.step.limit().max(bmc(context, job)?.request_timeout() * START_REQUESTS);
+        let limit = limit + read(context, job, Stop::for_operation)?.patience.unwrap_or_default();
         timeout(limit, Box::pin(power_cycle(context, job))).await.map_err(|_| {
             let message = format!(
                 "gave up on {} after {} s while waiting for the BMC to start the machine; last: {}",
@@ -118,7 +133,7 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<bool, Failure> 
             Failure::new(Reason::TimedOut, message)
         })??;
     }
-    record_power_on(context, job).await?;
+    machine::record_power(context, job, PowerState::On).await?;
     let done = vec!["agent_reset".to_owned()];
     if node_of(context, job)?.spec.disable_power_off
         && checkpoint::find(context, job, checkpoint::RESTART).as_ref() != Some(&done)
@@ -191,24 +206,6 @@ fn bmc_address(node: &Node) -> Option<IpAddr> {
     let address = address.split_once("://").map_or(address, |it| it.1);
     let url = Url::parse(&format!("https://{address}")).ok()?;
     url.host_str()?.trim_matches(['[', ']']).parse().ok()
-}
-
-/// A boot takes minutes, during which the node must not show its machine as off.
-async fn record_power_on(context: &Context, job: &Job) -> Result<(), Failure> {
-    let node = node_of(context, job)?;
-    let is_due = node.power.state != Some(PowerState::On) && node.power.request.is_none();
-    if is_due && !machine::is_simulated(&node) {
-        let result = Ok(PowerState::On);
-        let report = CommandBody::ReportPower {
-            node: job.node,
-            epoch: job.epoch.0,
-            requested_at: None,
-            result,
-        };
-        let recorded = context.cluster.propose(report).await;
-        recorded.map_err(|rejection| Failure::new(Reason::ClaimLost, rejection.to_string()))?;
-    }
-    Ok(())
 }
 
 async fn forget_agent(context: &Context, job: &Job) -> Result<(), Failure> {

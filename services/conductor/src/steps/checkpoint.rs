@@ -5,13 +5,16 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bessemer_domain::model::node::PlanKind;
+use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::{CommandBody, Reason};
 use bessemer_hardware::StagedTask;
 
-use super::context::{Context, bmc};
+use super::context::{Context, bmc, observe, read};
 use super::job::{AttemptError, Failure, Job};
 use crate::bmc::gate::Bmc;
+use crate::bmc::stop::Stop;
 
 /// If the machine is on after this checkpoint, this step has started it.
 pub(super) const RESTART: &str = Checkpoint::RESTART;
@@ -31,6 +34,11 @@ pub(super) fn is_tracked(context: &Context, job: &Job) -> bool {
 /// The values of a checkpoint that the step has reached.
 pub(super) fn find(context: &Context, job: &Job, name: &str) -> Option<Vec<String>> {
     all(context, job)?.into_iter().find(|it| it.name == name).map(|it| it.values)
+}
+
+/// Whether the step has reached no other checkpoint since this one.
+pub(super) fn is_latest(context: &Context, job: &Job, name: &str) -> bool {
+    all(context, job).is_some_and(|all| all.last().is_some_and(|it| it.name == name))
 }
 
 pub(super) async fn record(
@@ -109,8 +117,23 @@ pub(super) async fn staged<T: IntoIterator<Item = StagedTask>>(
 pub(super) async fn start(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<(), AttemptError> {
     // The power state shows a successor whether a power-on was sent, but not whether a reset was.
     if bmc.stays_on() && bmc.is_running().await? {
-        bmc.start(false).await?;
-        Ok(record(context, job, RESTART, Vec::new()).await?)
+        // Outside of a deployment, the system is booted in place of a ramdisk, which may not obey.
+        // Nor did whatever ran before a boot that has stalled.
+        let is_forced = job.failed_boots.load(Ordering::Relaxed) > 0;
+        let stop = read(context, job, |state, node| {
+            let deploys = node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Deploy);
+            match is_forced || (job.step.boots_instance() && !deploys) {
+                true => Stop::immediate(node),
+                false => Stop::for_operation(state, node),
+            }
+        })?;
+        stop.reset(bmc).await?;
+        record(context, job, RESTART, Vec::new()).await?;
+        if let Some(note) = stop.cause_of_force().cloned() {
+            let note = Observation::StepNote { plan: job.plan, index: job.index, note };
+            observe(context, job, note).await?;
+        }
+        Ok(())
     } else {
         record(context, job, RESTART, Vec::new()).await?;
         Ok(bmc.power_on().await?)
@@ -119,10 +142,7 @@ pub(super) async fn start(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result
 
 /// Whether a predecessor has already done the restart that comes next. True at most once.
 pub(super) async fn inherits_restart(context: &Context, job: &Job) -> Result<bool, Failure> {
-    let latest = all(context, job).and_then(|mut all| all.pop());
-    if job.is_restart_own.swap(true, Ordering::Relaxed)
-        || latest.is_none_or(|it| it.name != RESTART)
-    {
+    if job.is_restart_own.swap(true, Ordering::Relaxed) || !is_latest(context, job, RESTART) {
         return Ok(false);
     }
     let bmc = bmc(context, job)?;

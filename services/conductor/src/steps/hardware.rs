@@ -1,5 +1,7 @@
 //! Steps that use only the BMC.
 
+use std::time::Duration;
+
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::{PowerState, StepResult};
 use bessemer_hardware::{BootDevice, HardwareError};
@@ -8,10 +10,13 @@ use bessemer_runtime::chain;
 use super::boot_settings::{self, Booting};
 use super::context::{Context, bmc, read};
 use super::job::{AttemptError, Failure, Job};
-use super::{checkpoint, next_boot, read_back};
+use super::{checkpoint, deadline, next_boot, read_back};
 use crate::bmc::gate::Medium;
 use crate::bmc::identity::BmcError;
-use crate::bmc::{false_off, stop};
+use crate::bmc::stop::{self, Stop};
+
+/// The time for the requests around a shutdown, and for those that start the machine again.
+const STOP_MARGIN: Duration = Duration::from_secs(300);
 
 impl From<HardwareError> for AttemptError {
     fn from(error: HardwareError) -> Self {
@@ -51,11 +56,25 @@ pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult
     Ok(StepResult::Power(if is_on { PowerState::On } else { PowerState::Off }))
 }
 
-/// Powers the machine off, unless it has `disable_power_off`, and ends its agent's session.
+/// Powers the machine off, unless it has `disable_power_off`, and ends its agent's session. A
+/// deployed system whose data stays is asked to shut down first.
 pub(super) async fn stop_machine(context: &Context, job: &Job) -> Result<(), Failure> {
     let bmc = bmc(context, job)?;
-    let may_run = read(context, job, |_, node| false_off::may_run(node))?;
-    job.retry(|| Box::pin(stop::power_off(&bmc, &*context.agents, job.node, may_run))).await
+    let stop = read(context, job, Stop::for_operation)?;
+    let _shown = match stop.patience.filter(|_| !bmc.stays_on()) {
+        Some(patience) => {
+            deadline::allow(context, job, patience + STOP_MARGIN).await;
+            let seconds = patience.as_secs();
+            let text = format!("the system has {seconds} s to shut down, before its power is cut");
+            Some(context.progress.boot_note(job.node, text))
+        }
+        None => None,
+    };
+    job.retry(|| Box::pin(stop.power_off(&bmc, &*context.agents))).await?;
+    match stop.cause_of_force() {
+        Some(cause) => read_back::note(context, job, cause.clone()).await,
+        None => Ok(()),
+    }
 }
 
 /// Ejects the medium of a machine that was stopped. A failure becomes a note of the step.

@@ -3,7 +3,7 @@
 use bessemer_domain::machine::rules::identity::completed_identity;
 use bessemer_domain::model::node::likeness;
 use bessemer_domain::model::node::{
-    BootChangeCause, Likeness, MachineFact, MachineModel, Node, Plan,
+    BootChangeCause, Likeness, MachineFact, MachineModel, Node, Plan, PowerState,
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::boot_mode;
@@ -117,4 +117,25 @@ pub(super) async fn record(
         .propose(command)
         .await
         .map_err(|rejection| Failure::new(Reason::ClaimLost, rejection.to_string()))
+}
+
+/// Records a power state that lasts for minutes within a step, so that the node does not show another.
+pub(super) async fn record_power(
+    context: &Context,
+    job: &Job,
+    power: PowerState,
+) -> Result<(), Failure> {
+    let node = node_of(context, job)?;
+    let is_due = node.power.state != Some(power) && node.power.request.is_none();
+    if is_due && !is_simulated(&node) {
+        let report = CommandBody::ReportPower {
+            node: job.node,
+            epoch: job.epoch.0,
+            requested_at: None,
+            result: Ok(power),
+        };
+        let recorded = context.cluster.propose(report).await;
+        recorded.map_err(|rejection| Failure::new(Reason::ClaimLost, rejection.to_string()))?;
+    }
+    Ok(())
 }

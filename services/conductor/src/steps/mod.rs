@@ -54,10 +54,10 @@ mod stall;
 mod standby;
 mod step_times;
 mod survey;
+mod system_boot;
 #[cfg(test)]
 mod tests;
 mod universal;
-mod update;
 mod vacancy;
 mod verify;
 mod view;

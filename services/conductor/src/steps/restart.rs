@@ -7,26 +7,39 @@ use super::job::{AttemptError, Failure, Job};
 use super::{boot_agent, boot_wait, universal};
 use crate::bmc::gate::Bmc;
 
-/// Restarts the machine, and waits for the staged tasks and for the agent if one is to run. The
-/// power is not cut again while the firmware may be writing itself. Returns for each task whether
-/// the BMC reports its success.
+/// Restarts the machine, and waits for the staged tasks and for the agent if one is to run.
 pub(super) async fn and_wait(
+    context: &Context,
+    job: &Job,
+    staged: &[StagedTask],
+) -> Result<(), Failure> {
+    start(context, job).await?;
+    wait(context, job, staged).await.map(drop)
+}
+
+/// Restarts the machine, into the agent if one is to run.
+pub(super) async fn start(context: &Context, job: &Job) -> Result<(), Failure> {
+    boot_wait::allow_boot(context, job, job.step.limit()).await?;
+    if node_of(context, job)?.expects_agent() {
+        boot_agent::boot(context, job).await.map(drop)
+    } else {
+        universal::reboot(context, job).await.map(drop)
+    }
+}
+
+/// Waits for the staged tasks after [`start`], and for the agent if one is to run. The power is not
+/// cut again while the firmware may be writing itself. Returns for each task whether the BMC
+/// reports its success.
+pub(super) async fn wait(
     context: &Context,
     job: &Job,
     staged: &[StagedTask],
 ) -> Result<Vec<bool>, Failure> {
     let expects_agent = node_of(context, job)?.expects_agent();
-    boot_wait::allow_boot(context, job, job.step.limit()).await?;
-    if expects_agent {
-        boot_agent::boot(context, job).await?;
-    } else {
-        universal::reboot(context, job).await?;
-    }
     let bmc = bmc(context, job)?;
     let mut successes = Vec::new();
     for task in staged {
-        job.retry(async || bmc.wait_for(task).await).await?;
-        successes.push(bmc.take_task_success());
+        successes.push(job.retry(async || bmc.wait_for(task).await).await?);
     }
     // The next statement may restart the machine again.
     if expects_agent && !staged.is_empty() {

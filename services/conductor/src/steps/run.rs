@@ -13,7 +13,7 @@ use super::job::{Failure, Job};
 use super::{
     agent_task, config_drive, container, deadline, erase, firmware, first_boot, hardware, image,
     inspection, installer, kexec, network, playbook, plugin, preflight, prepare_agent, raid,
-    ramdisk, rescue, root_disk, standby, survey, universal, verify, volumes,
+    ramdisk, rescue, root_disk, standby, survey, system_boot, universal, verify, volumes,
 };
 use crate::retry::RETRY_PAUSE;
 use bessemer_domain::model::node::StepKind;
@@ -168,6 +168,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         StepKind::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
         StepKind::TearDownCleaning => {
             Box::pin(survey::before_power_off(context, job, resume)).await?;
+            Box::pin(firmware::read_after_cleaning(context, job)).await?;
             agent_task::sync(context, job, resume).await?;
             standby::keep_or_power_off(context, job).await
         }
@@ -179,6 +180,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
             hardware::power_off(context, job).await
         }
         StepKind::WaitForBoot(seconds) => first_boot::wait(context, job, seconds).await,
+        StepKind::WaitForSystem => system_boot::run(context, job).await,
         StepKind::BootRamdisk => ramdisk::boot(context, job).await,
         StepKind::TearDown => ramdisk::tear_down(context, job).await,
         StepKind::TearDownRescue | StepKind::PowerOff(_) => hardware::power_off(context, job).await,

@@ -130,6 +130,7 @@ impl Conductor {
             | StepKind::CreateVolumes
             | StepKind::InspectOutOfBand
             | StepKind::WaitForBoot(_)
+            | StepKind::WaitForSystem
             | StepKind::PinContainer
             | StepKind::ExecuteBootcInstall
             | StepKind::PrepareKickstart

@@ -228,7 +228,7 @@ impl Run {
             PowerTarget::On | PowerTarget::Reboot | PowerTarget::SoftReboot => {
                 self.start_system(node, machine)?;
             }
-            PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::Nmi => {}
+            PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::ShutDown | PowerTarget::Nmi => {}
         }
         Ok(self.machines[machine].power())
     }

@@ -104,7 +104,9 @@ impl Run {
                 self.machines[machine].is_rescuing = true;
                 StepResult::Done
             }
-            StepKind::WriteConfigdrive | StepKind::Wait(_) => StepResult::Done,
+            StepKind::WriteConfigdrive | StepKind::Wait(_) | StepKind::WaitForSystem => {
+                StepResult::Done
+            }
             StepKind::Hold(_) => return Ok(None),
             StepKind::TearDownCleaning | StepKind::TearDownInspection
                 if node.spec.driver_info.contains_key("fast_track") =>
@@ -329,7 +331,11 @@ impl Run {
     }
 
     fn update_firmware(&mut self, job: &Job, machine: usize) -> StepResult {
-        let component = FirmwareComponent { name: "bios".to_owned(), version: "2".to_owned() };
+        let component = FirmwareComponent {
+            name: "bios".to_owned(),
+            version: "2".to_owned(),
+            ..Default::default()
+        };
         let note = updated_note(&component.name, &component.version);
         let observation = Observation::StepNote { plan: job.plan, index: job.index, note };
         self.observe(job.node.id, job.epoch, observation);

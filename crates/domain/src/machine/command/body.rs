@@ -546,14 +546,15 @@ pub enum CommandBody {
         /// The allocations. One that was renewed or deployed since then stays.
         allocations: BTreeSet<AllocationId>,
     },
-    /// A conductor read changed firmware from the BMC of a node that it owns.
+    /// A conductor read the firmware from the BMC of a node that it owns.
     SyncFirmware {
         node: NodeId,
         conductor: ConductorId,
         incarnation: Incarnation,
         /// The node's record before the reading, which is stale if there is a later one.
         recorded: Option<Revision>,
-        firmware: Box<Firmware>,
+        /// `None` if the reading equals that record.
+        firmware: Option<Box<Firmware>>,
     },
     /// Allows a node's turn to start, now or when it comes.
     ReleaseTurn { rollout: RolloutId, node: NodeId },

@@ -90,9 +90,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::SyncFirmware { node, conductor, incarnation, recorded, firmware } => {
             let node = known(state, *node)?;
             conductor::check_owner(state, node, conductor, *incarnation)?;
-            let is_new = node.firmware == *recorded && state.is_new_firmware(node.id, firmware);
-            let event = || Event::FirmwareRecorded { firmware: firmware.clone() };
-            Ok(Vec::from_iter(is_new.then(|| (Subject::Node(node.id), event()))))
+            Ok(super::firmware::read(state, node, *recorded, firmware.as_deref()))
         }
         Body::SetManagement { node, expected_version, change } => {
             management::request(state, versioned(state, *node, *expected_version)?, change)

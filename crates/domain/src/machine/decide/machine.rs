@@ -18,6 +18,7 @@ pub(super) fn record(node: &Node, facts: &[MachineFact]) -> Vec<(Subject, Event)
         MachineFact::Model(model) => Event::ModelRecorded { model },
         MachineFact::Health(health) => Event::HealthChanged { health },
         MachineFact::EarlyBoot(phase) => Event::EarlyBootAdvanced { phase },
+        MachineFact::BootTime(seconds) => Event::BootTimed { seconds },
     };
     let new = facts.iter().filter(|fact| fact.is_new_to(&node.machine)).cloned();
     new.map(|fact| (Subject::Node(node.id), event(fact))).collect()

@@ -12,6 +12,7 @@ mod conductor;
 mod decision;
 mod dispatch;
 pub(crate) mod duplicates;
+mod firmware;
 mod guards;
 mod hold;
 mod inspected_ports;

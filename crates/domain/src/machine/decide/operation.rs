@@ -235,7 +235,7 @@ impl Change<'_> {
 fn serves(pending: PowerTarget, earlier: PowerTarget) -> bool {
     match earlier {
         PowerTarget::On => pending != PowerTarget::Nmi && pending.state() == PowerState::On,
-        PowerTarget::Off => pending.state() == PowerState::Off,
+        PowerTarget::Off | PowerTarget::ShutDown => pending.state() == PowerState::Off,
         PowerTarget::Reboot | PowerTarget::SoftOff | PowerTarget::SoftReboot | PowerTarget::Nmi => {
             pending == earlier
         }

@@ -32,6 +32,7 @@ pub(super) fn request(
         .into());
     }
     let limit = match limit_seconds {
+        None if target == PowerTarget::ShutDown => POWER_CHANGE_LIMIT + state.shutdown_time(node),
         None => POWER_CHANGE_LIMIT,
         Some(seconds) if (1..=LIMIT_SECONDS_MAX).contains(&seconds) => {
             Duration::from_secs(seconds.into())
@@ -48,13 +49,14 @@ pub(super) fn request(
     let (until, boot_device) = (state.now() + limit, boot_device.or(next));
     // A ramdisk has nothing to shut down, and may ignore the power button.
     let target = match target {
-        PowerTarget::SoftOff if node.has_idle_agent() => PowerTarget::Off,
+        PowerTarget::SoftOff | PowerTarget::ShutDown if node.has_idle_agent() => PowerTarget::Off,
         PowerTarget::SoftReboot if node.has_idle_agent() => PowerTarget::Reboot,
         PowerTarget::On
         | PowerTarget::Off
         | PowerTarget::Reboot
         | PowerTarget::SoftOff
         | PowerTarget::SoftReboot
+        | PowerTarget::ShutDown
         | PowerTarget::Nmi => target,
     };
     let mut events = vec![Event::PowerRequested { target, until, boot_device }];
@@ -74,7 +76,7 @@ fn check_boots(node: &Node, target: PowerTarget, device: BootOnce) -> Result<(),
         PowerTarget::On => {
             refuse("is booted from the next start on, and the machine is on; reboot it")
         }
-        PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::Nmi => {
+        PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::ShutDown | PowerTarget::Nmi => {
             refuse("is only for power on and reboot")
         }
     }

@@ -271,6 +271,7 @@ impl CurrentStep<'_> {
             PlanKind::Undeploy => {
                 let mut events = vec![Event::DeploymentCleared {}];
                 events.extend(instance_info_cleared(self.node));
+                events.extend(super::firmware::outdated(self.site, self.node));
                 events.extend(moved(state, Trigger::Clean));
                 if !is_cleaned(self.site, self.node) {
                     events.extend(self.done(ProvisionState::Cleaning));
@@ -315,7 +316,7 @@ impl CurrentStep<'_> {
         events.extend(self.node.pending_deployment().map(|_| Event::DeploymentCleared {}));
         // Do not leave the machine running a partial deployment. A silent system is complete, and
         // may only lack the means to report.
-        let is_complete = matches!(self.step.step, Step::WaitForBoot(_));
+        let is_complete = self.step.step.awaits_system();
         if state.is_held_by(self.node, self.plan) && !is_complete {
             events.push(power_off(state));
         }

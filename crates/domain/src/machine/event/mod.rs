@@ -358,6 +358,18 @@ pub enum Event {
         /// The versions and settings that the BMC reported.
         firmware: Box<Firmware>,
     },
+    /// A reading found the recorded firmware unchanged.
+    #[serde(rename = "node.firmware_confirmed")]
+    FirmwareConfirmed {},
+    /// A system was removed whose user could change the firmware, so the last reading is stale.
+    #[serde(rename = "node.firmware_outdated")]
+    FirmwareOutdated {},
+    /// The machine has booted an agent in another time than before.
+    #[serde(rename = "node.boot_timed")]
+    BootTimed {
+        /// The time from the power-on to the agent's call.
+        seconds: u32,
+    },
     /// A port was created.
     #[serde(rename = "port.created")]
     PortCreated {
@@ -903,6 +915,12 @@ pub enum Event {
     /// A client allowed a node's turn to start.
     #[serde(rename = "rollout.node_released")]
     RolloutNodeReleased {
+        /// The node.
+        node: NodeId,
+    },
+    /// A new reading differs for a node that had no drift, so the node gets a turn.
+    #[serde(rename = "rollout.node_drifted")]
+    RolloutNodeDrifted {
         /// The node.
         node: NodeId,
     },

@@ -12,6 +12,10 @@ impl State {
         let Subject::Node(id) = record.subject else { return };
         if let Event::FirmwareRecorded { firmware } = &record.event {
             self.firmware.insert(id, firmware, record.at);
+        } else if matches!(record.event, Event::FirmwareConfirmed {}) {
+            self.firmware.confirm(id, record.at);
+        } else if matches!(record.event, Event::FirmwareOutdated {}) {
+            self.firmware.outdate(id);
         } else if matches!(record.event, Event::NodeDeleted {} | Event::MachineAccepted { .. }) {
             self.firmware.remove(id);
         }

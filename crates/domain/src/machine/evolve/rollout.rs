@@ -54,8 +54,13 @@ fn fold_turns(turns: &mut Turns, event: &Event) {
         Event::RolloutNodeDismissed { node, .. } => drop(turns.dismissed.insert(*node)),
         Event::RolloutNodeBegun { node } | Event::RolloutNodeSkipped { node, .. } => {
             turns.waiting.remove(node);
+            turns.unread.remove(node);
         }
-        Event::RolloutStateChanged { standing } if standing.is_final() => turns.waiting.clear(),
+        Event::RolloutNodeDrifted { node } => drop(turns.unread.remove(node)),
+        Event::RolloutStateChanged { standing } if standing.is_final() => {
+            turns.waiting.clear();
+            turns.unread.clear();
+        }
         _ => {}
     }
 }

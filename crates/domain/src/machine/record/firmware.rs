@@ -19,6 +19,8 @@ pub(crate) struct FirmwareUpdates {
     pub(crate) digest: Option<String>,
     /// Whether the last plan is a service or a manual cleaning that has started the machine.
     pub(crate) has_restarted: bool,
+    /// Whether the last plan has sent an image.
+    pub(crate) has_flashed: bool,
 }
 
 impl FirmwareUpdates {
@@ -34,7 +36,7 @@ impl FirmwareUpdates {
                 self.digest = Some(firmware.digest());
                 let Some((_, index, _)) = node.current_step() else { return };
                 // The step notes each component whose new version it has read back.
-                for FirmwareComponent { name, version } in &firmware.components {
+                for FirmwareComponent { name, version, .. } in &firmware.components {
                     let note = updated_note(name, version);
                     if step_notes.iter().any(|it| it.0 == index && it.1.eq_ignore_ascii_case(&note))
                     {
@@ -47,8 +49,11 @@ impl FirmwareUpdates {
                 self.has_restarted =
                     matches!(kind, Some(PlanKind::Service | PlanKind::ManualClean));
             }
+            Event::CheckpointReached { checkpoint } => {
+                self.has_flashed |= checkpoint.name == Checkpoint::SENDS_FIRMWARE;
+            }
             Event::PlanStarted { plan } => {
-                self.has_restarted = false;
+                (self.has_restarted, self.has_flashed) = (false, false);
                 self.may_be_running |=
                     plan.steps.iter().any(|it| it.step.interface() == "firmware");
             }

@@ -1,5 +1,5 @@
-//! The machine that the node stands for. Writes `machine.identity`, `model`, `boot_token_digest`
-//! and `lookup_conflict`.
+//! The machine that the node stands for. Writes `machine.identity`, `model`, `boot_seconds`,
+//! `boot_token_digest` and `lookup_conflict`.
 
 use super::NodeChange;
 use crate::machine::Event;
@@ -29,6 +29,7 @@ impl Identity {
             Event::IdentityRecorded { identity } => machine.identity = identity.clone(),
             Event::AgentIdentified { identity } => self.of_agent = Some(identity.clone()),
             Event::ModelRecorded { model } => machine.model = Some(model.clone()),
+            Event::BootTimed { seconds } => machine.boot_seconds = Some(*seconds),
             Event::BootTokenRuleChanged { is_required } => {
                 machine.requires_boot_token = *is_required
             }

@@ -167,7 +167,8 @@ impl Parts {
             inheritance,
             is_power_from_backup,
             seen_boot,
-            firmware: FirmwareUpdates { may_be_running, installed, digest, has_restarted },
+            firmware:
+                FirmwareUpdates { may_be_running, installed, digest, has_restarted, has_flashed },
             network,
             tenures,
             source_rights,
@@ -199,6 +200,7 @@ impl Parts {
             flashed: installed,
             firmware_digest: digest,
             has_restarted,
+            has_flashed,
             inspected_at,
             network: network.into_inner(),
 
@@ -267,6 +269,7 @@ impl Parts {
                 installed: stored.flashed,
                 digest: stored.firmware_digest,
                 has_restarted: stored.has_restarted,
+                has_flashed: stored.has_flashed,
             },
             network: stored.network.into(),
 

@@ -132,6 +132,9 @@ pub struct StoredParts {
     /// Whether the last plan is a service or a manual cleaning that has started the machine.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_restarted: bool,
+    /// Whether the last plan has sent a firmware image.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_flashed: bool,
     /// The phase of the running deployment's kexec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) kexec: Option<KexecPhase>,

@@ -1,18 +1,28 @@
 //! Finds a node's baseline, and its drift from that.
 
+use std::time::Duration;
+
 use crate::machine::State;
 use crate::model::baseline::{Baseline, Drift};
-use crate::model::firmware_values::FirmwareValues;
+use crate::model::firmware_values::{CONFIRMATION_PERIOD, FirmwareValues};
 use crate::model::ids::NodeId;
 use crate::model::node::{Firmware, Node, Trait};
-use crate::model::site::settings::{BASELINES, OFF};
+use crate::model::site::settings::{BASELINES, FIRMWARE_INTERVAL, OFF};
 use crate::model::template::{Template, TemplateKind};
 
 impl State {
     /// The node's recorded versions and settings. A conductor's share has none.
+    ///
+    /// They are stale once a system has been removed from the machine, whose user could change
+    /// them, and when the timer has missed two readings.
     #[must_use]
     pub fn firmware_values(&self, node: NodeId) -> Option<FirmwareValues<'_>> {
-        self.firmware.get(node)
+        let mut values = self.firmware.get(node)?;
+        if let Some(minutes) = self.site.setting(FIRMWARE_INTERVAL) {
+            let period = Duration::from_mins(minutes).max(CONFIRMATION_PERIOD);
+            values.is_stale |= self.now().since(values.read_at) > period * 2 + period / 2;
+        }
+        Some(values)
     }
 
     /// Whether a reading differs from the node's record.

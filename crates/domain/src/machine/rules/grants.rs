@@ -106,6 +106,7 @@ pub(crate) fn risk_of_step(step: &Step) -> Option<Risk> {
         | StepKind::Hold(_)
         | StepKind::Wait(_)
         | StepKind::WaitForBoot(_)
+        | StepKind::WaitForSystem
         | StepKind::MoveNetwork(_) => None,
     }
 }

@@ -1,10 +1,13 @@
 //! The system that is on a node's machine. The provision state does not determine it: a node in
 //! `deploy failed` or `adopt failed` can have one that runs.
 
+use std::time::Duration;
+
 use crate::machine::record::Storage;
 use crate::machine::{BootSettings, State};
 use crate::model::ids::NodeId;
 use crate::model::node::{Deployment, Disk, Node, Plan, ProvisionState};
+use crate::model::site::settings::SHUTDOWN_SECONDS;
 use crate::model::{Cause, Reason, Topic};
 
 /// A system that no step has begun to overwrite.
@@ -87,6 +90,14 @@ impl State {
     #[must_use]
     pub fn boot_settings_to_restore(&self, node: NodeId) -> Option<BootSettings> {
         self.storage(node).boot_settings_to_restore()
+    }
+
+    /// The time that the node's system gets to shut down, before its power is cut.
+    #[must_use]
+    pub fn shutdown_time(&self, node: &Node) -> Duration {
+        let of_site =
+            || Duration::from_secs(self.site.setting(SHUTDOWN_SECONDS).unwrap_or_default());
+        node.spec.shutdown_time().ok().flatten().unwrap_or_else(of_site)
     }
 
     /// Whether the machine must be powered off if its plan ends now.

@@ -194,6 +194,12 @@ impl State {
         self.parts(node).firmware.may_be_running
     }
 
+    /// Whether the last plan is a service or a manual cleaning that has started the machine.
+    #[must_use]
+    pub fn has_restarted(&self, node: NodeId) -> bool {
+        self.parts(node).firmware.has_restarted
+    }
+
     /// The version that a firmware update has last installed, and when, by component.
     #[must_use]
     pub fn flashed(&self, node: NodeId) -> &BTreeMap<String, (String, Timestamp)> {

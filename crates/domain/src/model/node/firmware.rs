@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::firmware_expectation::split_expectations;
-use super::{ApplyRaid, RequestedStep};
+use super::image::parse_checksum;
+use super::{ApplyRaid, ImageInput, RequestedStep};
 use crate::model::Invalid;
 use crate::model::json::JsonMap;
 
@@ -36,28 +36,71 @@ pub struct Firmware {
     pub bios_registry: JsonMap,
 }
 
-/// A firmware component.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The instances of a firmware component that have one version.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FirmwareComponent {
-    /// The name that the BMC reports.
+    /// Its kind or its slot. It is listed again for instances with another version.
     pub name: String,
     /// The version, in the vendor's format.
     pub version: String,
+    /// The places of the instances. Each selects one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slots: Vec<String>,
+    /// The names under which releases up to 0.4.0 listed the instances, for stored runbooks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_names: Vec<String>,
+    /// Whether it is the BMC's own firmware, whose update needs no restart of the server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_bmc: bool,
 }
 
 /// An image for a firmware component.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FirmwareImage {
-    /// The component's name in the BMC. With `bios` and `bmc`, the image itself determines the
+    /// The component's name or slot. With `bios` and `bmc`, the image itself determines the
     /// target.
     pub component: String,
     /// The URL from which the BMC downloads the image.
     pub url: String,
     /// Seconds to wait after the update before doing anything else.
-    #[serde(default)]
     pub wait: u32,
+    /// The version that the component has after the update.
+    pub version: Option<String>,
+    /// The digest of the file, or the URL of a checksum file.
+    pub checksum: Option<String>,
+}
+
+impl FirmwareImage {
+    /// Whether it has a `version`, and that matches the reported one.
+    #[must_use]
+    pub fn has_version(&self, reported: &str) -> bool {
+        self.version.as_deref().is_some_and(|version| is_same_version(version, reported))
+    }
+}
+
+/// A dotted number also matches one word of a longer text, as `2.34` does in
+/// `U46 v2.34 (03/11/2025)`.
+pub(crate) fn is_same_version(version: &str, reported: &str) -> bool {
+    let is_same = |text: &str| {
+        text.trim_start_matches(['v', 'V'])
+            .eq_ignore_ascii_case(version.trim_start_matches(['v', 'V']))
+    };
+    is_same(reported.trim()) || (version.contains('.') && reported.split_whitespace().any(is_same))
+}
+
+/// The optional values are checked afterwards, so that an error can name them.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct GivenImage {
+    component: String,
+    url: String,
+    #[serde(default)]
+    wait: Value,
+    #[serde(default)]
+    version: Value,
+    #[serde(default)]
+    checksum: Value,
 }
 
 /// A step that the BMC performs without an agent on the machine, from Ironic's `bios`, `firmware`
@@ -157,6 +200,14 @@ impl FirmwareStep {
     }
 }
 
+impl FirmwareStep {
+    /// Whether it can share its restart with such a step beside it.
+    #[must_use]
+    pub const fn shares_restart(&self) -> bool {
+        matches!(self, Self::ApplyBiosConfiguration(_) | Self::Update(_) | Self::SetSecureBoot(_))
+    }
+}
+
 impl fmt::Display for FirmwareImage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} from {}", self.component, self.url)
@@ -206,28 +257,45 @@ fn bios_settings(step: &RequestedStep) -> Result<JsonMap, Invalid> {
 }
 
 fn images(step: &RequestedStep) -> Result<Vec<FirmwareImage>, Invalid> {
-    let images: Vec<FirmwareImage> = settings(&split_expectations(step)?.0)?;
-    for (place, image) in images.iter().enumerate() {
-        let refuse = |field: &str, value: &str, reason: &str| {
-            Err(Invalid::new(&format!("args.settings[{place}].{field}"), value, reason))
-        };
-        if image.component.is_empty() || image.component.len() > NAME_CHARACTERS_MAX {
-            return refuse("component", &image.component, "is not a valid component name");
+    let read =
+        |(place, given)| image(given).map_err(|it| it.under(&format!("args.settings[{place}]")));
+    settings(step)?.into_iter().enumerate().map(read).collect()
+}
+
+fn image(given: GivenImage) -> Result<FirmwareImage, Invalid> {
+    let GivenImage { component, url, wait, version, checksum } = given;
+    let text = |field: &str, value: Value| {
+        let text = value.as_str().map(str::trim).filter(|it| !it.is_empty());
+        if text.is_none() && !value.is_null() {
+            let reason = "must be non-empty text; put a number in quotes";
+            return Err(Invalid::new(field, &value.to_string(), reason));
         }
-        let after_scheme = ["http://", "https://"].iter().find_map(|it| image.url.strip_prefix(it));
-        match after_scheme {
-            None => return refuse("url", &image.url, "does not begin with http:// or https://"),
-            Some(rest) if rest.split('/').next().is_some_and(|host| host.contains('@')) => {
-                return refuse(
-                    "url",
-                    "******",
-                    "contains a password, which would be kept in history",
-                );
-            }
-            Some(_) => {}
-        }
+        Ok(text.map(str::to_owned))
+    };
+    let (version, checksum) = (text("version", version)?, text("checksum", checksum)?);
+    let input =
+        ImageInput { checksum: checksum.as_deref().unwrap_or_default(), ..Default::default() };
+    parse_checksum(&input)?;
+    let seconds = match &wait {
+        Value::Null => Some(0),
+        Value::String(text) => text.trim().parse().ok(),
+        Value::Number(number) => number.as_u64().and_then(|it| it.try_into().ok()),
+        Value::Bool(_) | Value::Array(_) | Value::Object(_) => None,
+    };
+    let Some(seconds) = seconds else {
+        return Err(Invalid::new("wait", &wait.to_string(), "is not a whole number of seconds"));
+    };
+    if component.is_empty() || component.len() > NAME_CHARACTERS_MAX {
+        return Err(Invalid::new("component", &component, "is not a valid component name"));
     }
-    Ok(images)
+    let Some(rest) = ["http://", "https://"].iter().find_map(|it| url.strip_prefix(it)) else {
+        return Err(Invalid::new("url", &url, "does not begin with http:// or https://"));
+    };
+    if rest.split('/').next().is_some_and(|host| host.contains('@')) {
+        let reason = "contains a password, which would be kept in history";
+        return Err(Invalid::new("url", "******", reason));
+    }
+    Ok(FirmwareImage { component, url, wait: seconds, version, checksum })
 }
 
 #[cfg(test)]
@@ -261,6 +329,33 @@ mod tests {
         assert_eq!(read("bios.factory_reset", json!({})).unwrap(), Some(FirmwareStep::ResetBios));
         assert_eq!(read("flash", json!({})).unwrap(), None);
         assert!(FirmwareStep::NAMES.iter().all(|name| FirmwareStep::is_name(name)));
+    }
+
+    #[test]
+    fn a_version_matches_whole_words_only() {
+        let cases = [
+            ("2.34", "U46 v2.34 (03/11/2025)", true),
+            ("AFE120G", "afe120g", true),
+            ("2.3", "U46 v2.34 (03/11/2025)", false),
+            ("1.2", "1.2.1", false),
+            ("5", "iLO 5 v2.18", false),
+        ];
+        for (version, reported, is_met) in cases {
+            assert_eq!(is_same_version(version, reported), is_met, "{version} in {reported}");
+        }
+    }
+
+    #[test]
+    fn wait_may_be_quoted_or_null() {
+        let wait = |wait: Value| {
+            let image = json!({"component": "bmc", "url": "http://a/b", "wait": wait});
+            match read("firmware.update", json!({"settings": [image]})) {
+                Ok(Some(FirmwareStep::Update(images))) => Ok(images[0].wait),
+                other => Err(other.unwrap_err().field),
+            }
+        };
+        assert_eq!([wait("30".into()), wait(Value::Null)], [Ok(30), Ok(0)]);
+        assert_eq!(wait("soon".into()), Err("args.settings[0].wait".to_owned()));
     }
 
     #[test]

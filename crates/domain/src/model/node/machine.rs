@@ -31,6 +31,9 @@ pub struct Machine {
     /// The overall health that its BMC last reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health: Option<MachineHealth>,
+    /// The time from the power-on to the agent's call in a recent boot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub boot_seconds: Option<u32>,
     /// The volumes of its RAID controllers after the last step that changed them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<RaidVolume>,
@@ -214,7 +217,12 @@ pub enum MachineFact {
     Health(MachineHealth),
     /// The progress of booting the agent while the image is prepared.
     EarlyBoot(EarlyBoot),
+    /// The seconds from a power-on to the agent's call.
+    BootTime(u32),
 }
+
+/// A boot that differs less from the recorded one is not worth an event.
+const BOOT_TOLERANCE_SECONDS: u32 = 60;
 
 impl MachineFact {
     /// Whether recording the fact would change `machine`.
@@ -229,6 +237,9 @@ impl MachineFact {
             Self::Model(model) => machine.model.as_ref() != Some(model),
             Self::Health(health) => machine.health != Some(*health),
             Self::EarlyBoot(phase) => machine.early_boot.is_some_and(|recorded| recorded < *phase),
+            Self::BootTime(seconds) => {
+                machine.boot_seconds.is_none_or(|it| it.abs_diff(*seconds) > BOOT_TOLERANCE_SECONDS)
+            }
         }
     }
 }

@@ -16,7 +16,6 @@ mod drive_secrets;
 mod failure;
 
 mod firmware;
-mod firmware_expectation;
 mod hardware_type;
 mod identity;
 mod image;
@@ -72,8 +71,8 @@ pub use disk_hint::DiskHints;
 pub use disk_policy::DiskPolicy;
 pub use drive_secrets::StoredRequest;
 pub use drive_secrets::{DriveHolder, DriveSlot};
+pub(crate) use firmware::is_same_version;
 pub use firmware::{Firmware, FirmwareComponent, FirmwareImage, FirmwareStep};
-pub use firmware_expectation::FirmwareExpectation;
 pub use hardware_type::HardwareType;
 pub use identity::{Likeness, SystemIdentity, completed, differs, likeness};
 pub use image::{
@@ -117,7 +116,7 @@ pub use raid::{LogicalDisk, Max, RaidArray, RaidConfig, RaidController, RaidLeve
 pub use raid_layout::{RaidEntry, RaidError, RaidKind, RaidLayout};
 pub(crate) use request::check_boot_url;
 pub use requested_step::{
-    AGENT_PRIORITIES, REQUESTED_STEPS_MAX, RequestedStep, STEP_ARGS_BYTES_MAX,
+    AGENT_PRIORITIES, REQUESTED_STEPS_MAX, RequestedStep, STEP_ARGS_BYTES_MAX, STEP_INTERFACES,
     STEP_LIMIT_SECONDS_MAX, UniversalStep, check_clean_steps, check_service_steps,
 };
 pub(crate) use requested_step::{check_agent_steps, check_template_steps};
@@ -313,9 +312,8 @@ impl Node {
     /// Whether an agent is expected on the machine now.
     #[must_use]
     pub fn expects_agent(&self) -> bool {
-        self.current_step().is_some_and(|(plan, _, planned)| {
-            plan.uses_agent() && !matches!(planned.step, Step::WaitForBoot(_))
-        })
+        self.current_step()
+            .is_some_and(|(plan, _, planned)| plan.uses_agent() && !planned.step.awaits_system())
     }
 
     /// Whether the system of this deployment may have been started, and has not reported in yet.

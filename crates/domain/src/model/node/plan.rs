@@ -1,14 +1,15 @@
 //! Recorded plans: the steps that a node goes through, and their progress.
 
 use std::fmt;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
 use super::step::own_steps;
 use super::{
-    DeployInterface, DeploymentSpec, FieldChange, Firmware, ImageDownloadSource, InstallReport,
-    Inventory, PinnedContainer, PowerState, RaidArray, RequestedStep, ResolvedImage, Step,
-    WriteReport,
+    DeployInterface, DeploymentSpec, FieldChange, Firmware, FirmwareStep, ImageDownloadSource,
+    InstallReport, Inventory, PinnedContainer, PowerState, RaidArray, RequestedStep, ResolvedImage,
+    Step, WriteReport,
 };
 use crate::model::Timestamp;
 use crate::model::ids::{PlanId, PortId};
@@ -357,6 +358,29 @@ impl Plan {
             return None;
         }
         Some(next)
+    }
+
+    /// The steps that share a restart with the one at `index`: the images and settings that follow
+    /// each other around it. Empty if it is no such step.
+    #[must_use]
+    pub fn sharing_restart(&self, index: usize) -> Range<usize> {
+        let shares = |it: &&PlannedStep| {
+            let step = it.step.asked().and_then(|it| FirmwareStep::read(it).ok()?);
+            step.is_some_and(|it| it.shares_restart())
+        };
+        let (before, rest) = self.steps.split_at(index.min(self.steps.len()));
+        match rest.iter().take_while(shares).count() {
+            0 => index..index,
+            count => index - before.iter().rev().take_while(shares).count()..index + count,
+        }
+    }
+
+    /// Whether an agent has called back in this plan, and no later step has started the system.
+    #[must_use]
+    pub fn has_booted_agent(&self) -> bool {
+        let done = self.steps.iter().filter(|it| matches!(it.status, StepStatus::Done { .. }));
+        let last = done.rev().find(|it| it.step.boots_agent() || it.step.boots_instance());
+        last.is_some_and(|it| it.step.boots_agent())
     }
 
     /// The index of the last step that erases the disks.

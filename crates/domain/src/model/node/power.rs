@@ -69,6 +69,8 @@ pub enum PowerTarget {
     SoftReboot,
     /// Send a non-maskable interrupt. The operating system writes a dump, if configured to.
     Nmi,
+    /// Request a graceful shutdown, and power off if that takes too long.
+    ShutDown,
 }
 
 impl PowerTarget {
@@ -77,7 +79,7 @@ impl PowerTarget {
     pub const fn state(self) -> PowerState {
         match self {
             Self::On | Self::Reboot | Self::SoftReboot | Self::Nmi => PowerState::On,
-            Self::Off | Self::SoftOff => PowerState::Off,
+            Self::Off | Self::SoftOff | Self::ShutDown => PowerState::Off,
         }
     }
 }
@@ -91,6 +93,7 @@ impl fmt::Display for PowerTarget {
             Self::SoftOff => "soft off",
             Self::SoftReboot => "soft reboot",
             Self::Nmi => "nmi",
+            Self::ShutDown => "shut down",
         })
     }
 }

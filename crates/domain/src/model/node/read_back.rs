@@ -13,6 +13,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(900);
 const APPLY_SECONDS_MAX: u64 = 7200;
 
 const BOOT_SECONDS_MAX: u64 = 86_400;
+const SHUTDOWN_SECONDS_MAX: u64 = 7200;
 
 impl Step {
     /// The check that follows the step's change. `None` for a site's own plug-in.
@@ -58,6 +59,14 @@ impl NodeSpec {
     /// [`Invalid`] if the value is not a number within the limit.
     pub fn boot_time(&self) -> Result<Option<Duration>, Invalid> {
         self.seconds("boot_seconds", BOOT_SECONDS_MAX)
+    }
+
+    /// The time that its system gets to shut down, from `driver_info.shutdown_seconds`.
+    ///
+    /// # Errors
+    /// [`Invalid`] if the value is not a number within the limit.
+    pub fn shutdown_time(&self) -> Result<Option<Duration>, Invalid> {
+        self.seconds("shutdown_seconds", SHUTDOWN_SECONDS_MAX)
     }
 
     pub(crate) fn seconds(&self, key: &str, max: u64) -> Result<Option<Duration>, Invalid> {

@@ -76,6 +76,28 @@ impl UniversalStep {
     }
 }
 
+/// The hardware interfaces that have steps in Ironic.
+pub const STEP_INTERFACES: [&str; 8] =
+    ["bios", "deploy", "firmware", "management", "network", "power", "raid", "vendor"];
+
+/// Whether a name has the form `interface.step`.
+fn is_of_ironic(name: &str) -> bool {
+    name.split_once('.').is_some_and(|it| STEP_INTERFACES.contains(&it.0))
+}
+
+/// The reason to refuse a step that Bessemer lacks, with the nearest one that it has.
+fn unsupported(name: &str) -> String {
+    let instead = match name {
+        "management.update_firmware" => {
+            "use `firmware.update`, with `component` and `url` in each entry of `settings`"
+                .to_owned()
+        }
+        "firmware.cache_firmware_components" => "run `bessemer firmware refresh`".to_owned(),
+        _ => format!("the BMC's steps are {}", FirmwareStep::NAMES.join(", ")),
+    };
+    format!("is not a step that Bessemer supports; {instead}")
+}
+
 /// A step that an operator requests: a universal step, a BMC step ([`FirmwareStep`]), a step of an
 /// agent's plug-in, or a built-in step of the interface to move or skip.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -156,7 +178,10 @@ impl RequestedStep {
     fn check_form(&self) -> Result<(), Invalid> {
         let starts_well = self.step.starts_with(|first: char| first.is_ascii_alphabetic());
         let is_name = self.step.chars().all(|it| it.is_ascii_alphanumeric() || "_-".contains(it));
-        let is_known = FirmwareStep::is_name(&self.step);
+        let is_known = FirmwareStep::is_name(&self.step) || Step::clean_step(&self.step).is_ok();
+        if !is_known && is_of_ironic(&self.step) {
+            return Err(Invalid::new("step", &self.step, unsupported(&self.step)));
+        }
         if !is_known && (!starts_well || !is_name || self.step.len() > NAME_CHARACTERS_MAX) {
             let reason = format!(
                 "is not a name of a step: a letter, then letters, digits, `_` or `-`, {NAME_CHARACTERS_MAX} at most"
@@ -188,6 +213,11 @@ impl RequestedStep {
     /// Validates the arguments and priority of a step that is not built into the interface.
     fn check_placed(&self, priorities: &RangeInclusive<u32>) -> Result<(), Invalid> {
         self.check_args()?;
+        if self.step.contains('.') && Step::clean_step(&self.step).is_ok() {
+            let reason =
+                "runs only in a cleaning; for controller volumes, use `raid.apply_configuration`";
+            return Err(Invalid::new("step", &self.step, reason));
+        }
         if priorities.contains(&self.priority) {
             return Ok(());
         }
@@ -293,11 +323,7 @@ pub(crate) fn check_agent_steps(steps: &[RequestedStep]) -> Result<(), Invalid> 
 /// [`Invalid`] with the field's path, relative to the request.
 pub fn check_clean_steps(field: &str, steps: &[RequestedStep]) -> Result<(), Invalid> {
     check_list(field, steps, |step| match Step::clean_step(&step.step) {
-        Ok(_) => Err(Invalid::new(
-            "step",
-            &step.step,
-            "is not a plug-in step; name it among clean_steps",
-        )),
+        Ok(_) => Err(Invalid::new("step", &step.step, "is built in, and takes no arguments")),
         Err(_) => step.check_placed(&PRIORITIES),
     })
 }

@@ -91,6 +91,8 @@ pub enum Step {
     CreateVolumes,
     /// Read the inventory from the BMC.
     InspectOutOfBand,
+    /// End a rollout's turn only when the BMC shows that the deployed system has booted.
+    WaitForSystem,
 }
 
 impl Step {
@@ -106,7 +108,14 @@ impl Step {
                 | Self::PrepareKickstart
                 | Self::Hold(_)
                 | Self::Wait(_)
+                | Self::WaitForSystem
         )
+    }
+
+    /// Whether it only waits for a deployed system that has been started.
+    #[must_use]
+    pub const fn awaits_system(&self) -> bool {
+        matches!(self, Self::WaitForBoot(_) | Self::WaitForSystem)
     }
 
     /// Whether the step can change the contents of a disk.
@@ -169,6 +178,12 @@ impl Step {
                 | Self::PrepareRescue
                 | Self::PrepareService
         )
+    }
+
+    /// Whether it boots the deployed system.
+    #[must_use]
+    pub const fn boots_instance(&self) -> bool {
+        matches!(self, Self::BootInstance | Self::BootRamdisk)
     }
 
     /// Whether the step stops the software on the machine, including the agent.

@@ -205,6 +205,10 @@ fn info(kind: StepKind<'_>) -> Info<'_> {
             .priority(10)
             .timeout(Duration::from_secs(seconds.into()))
             .waits_for("the deployed system to boot and report in"),
+        StepKind::WaitForSystem => Info::new("deploy", "wait_for_system")
+            .priority(0)
+            .minutes(10)
+            .waits_for("the deployed system to boot"),
         StepKind::MoveNetwork(network) => {
             let (priority, timeout) = move_schedule(network);
             Info::new("deploy", move_name(network))

@@ -1,7 +1,7 @@
 //! The kinds of steps, which is what code matches on.
 //!
-//! [`Step`] is the stored form, and cannot gain a variant: programs match on it exhaustively. A
-//! newer kind is stored as an older variant with a reserved name. Only this file knows that.
+//! [`Step`] is the stored form, in which a move of the ports is a power-off with a reserved name.
+//! Only this file knows that.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ step_kinds! {
     PrepareInstanceBoot TearDownAgent BootInstance BootRamdisk TearDown EraseDevicesMetadata
     EraseDevices DeleteRaid CreateRaid TearDownCleaning PrepareInspection TearDownInspection
     PrepareRescue Rescue TearDownRescue PrepareService TearDownService DeleteVolumes
-    CreateVolumes InspectOutOfBand;
+    CreateVolumes InspectOutOfBand WaitForSystem;
     Plugin PowerOn Reboot Hold Wait Firmware
 }
 

@@ -76,7 +76,7 @@ impl RolloutPlan {
     /// # Errors
     /// If all nodes are skipped for other reasons.
     pub fn check_not_empty(&self) -> Result<(), Refused> {
-        if !self.nodes.is_empty() || self.skipped.iter().any(|it| it.reason == NO_DRIFT) {
+        if !self.nodes.is_empty() {
             return Ok(());
         }
         let first = self.skipped.first().map_or("none was named", |skipped| &skipped.reason);

@@ -100,6 +100,9 @@ pub struct Schedule {
     pub groups: Vec<Group>,
     /// The position of each node's group.
     pub nodes: BTreeMap<NodeId, usize>,
+    /// The nodes that had no drift. Their firmware is read again before they are skipped.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unread: BTreeSet<NodeId>,
 }
 
 /// Nodes that the rollout treats alike.
@@ -150,11 +153,16 @@ pub struct Turns {
     pub released: OrdSet<NodeId>,
     /// The failed nodes that no longer count for the limits.
     pub dismissed: OrdSet<NodeId>,
+    /// The pending nodes that wait for a reading of their firmware.
+    #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
+    pub unread: OrdSet<NodeId>,
 }
 
 impl Turns {
     pub(crate) fn new(schedule: Arc<Schedule>) -> Self {
-        Self { schedule, waiting: OrdSet::new(), released: OrdSet::new(), dismissed: OrdSet::new() }
+        let unread = schedule.unread.iter().copied().collect();
+        let none = OrdSet::new;
+        Self { schedule, waiting: none(), released: none(), dismissed: none(), unread }
     }
 
     /// Whether the node's turn has come, and no client has released it yet.

@@ -16,6 +16,8 @@ pub(super) enum Kind {
     Bucket,
     Region,
     Number(u32, u32),
+    /// For a setting that is on by default.
+    NumberOrOff(u32, u32),
     DeployInterface,
     DeployInterfaces,
     DownloadSource,
@@ -52,7 +54,7 @@ impl Definition {
             Kind::Bucket => (is_bucket(&value), "a URL such as https://HOST/BUCKET/PREFIX".into()),
             Kind::Region => (NetworkKind::Name.accepts(&value), "a name such as eu-west-1".into()),
             Kind::Boolean => (value.parse::<bool>().is_ok(), "true or false".into()),
-            Kind::Number(min, max) => (
+            Kind::Number(min, max) | Kind::NumberOrOff(min, max) => (
                 value.parse().is_ok_and(|number| (min..=max).contains(&number)),
                 format!("a whole number from {min} to {max}"),
             ),
@@ -111,10 +113,11 @@ impl Definition {
                 "a list of IPv4 addresses".into(),
             ),
         };
-        if is_valid || value == self.default {
+        let takes_off = self.default == OFF || matches!(self.kind, Kind::NumberOrOff(..));
+        if is_valid || value == self.default || (takes_off && value == OFF) {
             return Ok(value);
         }
-        let or_off = if self.default == OFF { ", or `off`" } else { "" };
+        let or_off = if takes_off { ", or `off`" } else { "" };
         // A URL may hold a password.
         let shown = given.rsplit('@').next().unwrap_or_default();
         let login = if shown == given { "" } else { ", without a login" };

@@ -136,7 +136,7 @@ settings! {
     /// Whether a node needs one of the runbook's traits to be cleaned with it.
     RUNBOOK_TRAITS<bool>: "cleaning.runbook_validate_traits" = "true", Kind::Boolean;
     /// The interval at which conductors read each machine's firmware versions and BIOS settings.
-    FIRMWARE_INTERVAL<u64>: "firmware.read_interval_minutes" = OFF, Kind::Number(1, 525_600);
+    FIRMWARE_INTERVAL<u64>: "firmware.read_interval_minutes" = "1440", Kind::NumberOrOff(1, 525_600);
     /// Runbooks; a node's baseline is the first that suits its traits, or else that of cleaning.
     BASELINES<String>: "firmware.baselines" = OFF, Kind::RunbookList;
     /// The deploy interfaces that nodes may use.
@@ -161,6 +161,8 @@ settings! {
     AGENT_PARAMETERS<String>: "agent.kernel_append_params" = "", Kind::KernelArguments;
     /// The time that a boot may take without progress. Unless set, conductors' `agent.boot_seconds`.
     BOOT_SECONDS<u64>: "boot_seconds" = "2700", Kind::Number(1, 86_400);
+    /// The time that a deployed system gets to shut down, before its power is cut.
+    SHUTDOWN_SECONDS<u64>: "shutdown_seconds" = "180", Kind::Number(1, 7200);
     /// An agent that retries a download without getting a byte gives up after this time.
     TRANSFER_TIMEOUT<u64>: "agent.transfer_timeout_seconds" = "600", Kind::Number(1, 86_400);
     /// Whether serial consoles are recorded while an agent or installer runs.

@@ -261,6 +261,7 @@ fn check_work(
     check_steps(node, plan)?;
     node.spec.apply_timeout()?;
     node.spec.boot_time()?;
+    node.spec.shutdown_time()?;
     let installs = plan.steps.iter().any(|planned| planned.step == Step::RunInstaller);
     if [PlanKind::Deploy, PlanKind::Stage].contains(&plan.kind) && (installs || plan.uses_agent()) {
         check_deployment(node, deployment)?;

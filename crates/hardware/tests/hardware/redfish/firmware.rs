@@ -1,6 +1,6 @@
 //! Firmware: settings, secure boot, versions and updates.
 
-use bessemer_hardware::{Bmc, Firmware, FirmwareChange, unclaimed};
+use bessemer_hardware::{Bmc, Firmware, FirmwareChange, HardwareError, Update, Written, unclaimed};
 use bessemer_testkit::redfish::BIOS;
 use serde_json::{Map, Value, json};
 
@@ -26,6 +26,30 @@ async fn change(server: &Server, change: FirmwareChange<'_>) -> Result<(), Strin
     })
 }
 
+/// Has the BMC fetch an image, and follows its task.
+pub(super) async fn flash(
+    bmc: &dyn Bmc,
+    component: &str,
+    url: &str,
+) -> Result<Written, HardwareError> {
+    let before = bmc.update_traces().await?;
+    match bmc.update_firmware(component, url, &unclaimed).await? {
+        Update::Started(task) => bmc.follow_update(task.as_deref(), &before).await,
+        upload @ Update::NeedsUpload(_) => panic!("{upload:?}"),
+    }
+}
+
+async fn update(server: &Server, component: &str, url: &str) -> Result<Written, String> {
+    flash(&server.machine(), component, url).await.map_err(|error| {
+        assert!(!error.is_retryable(), "{error}");
+        error.to_string()
+    })
+}
+
+fn versions(firmware: &Firmware) -> Vec<(&str, &str)> {
+    firmware.components.iter().map(|it| (&*it.name, &*it.version)).collect()
+}
+
 #[tokio::test]
 async fn omits_missing_resources_and_secrets() {
     let server = Server::start();
@@ -35,7 +59,7 @@ async fn omits_missing_resources_and_secrets() {
     let bios = json!({"ProcTurboMode": "Enabled", "NumCores": 10, "QuietBoot": true});
     assert_eq!(told.bios, object(bios));
     assert_eq!(told.secure_boot, Some(false));
-    assert_eq!(told.components, [("System BIOS".to_owned(), "1.0".to_owned())]);
+    assert_eq!(versions(&told), [("System BIOS", "1.0")]);
 }
 
 #[tokio::test]
@@ -43,9 +67,8 @@ async fn reports_bios_and_bmc_under_ironic_names() {
     let server = Server::start();
     server.bend(SYSTEM, "/BiosVersion", json!("U30"));
     server.bend("/redfish/v1/Managers/1", "/FirmwareVersion", json!("2.1"));
-    let told = server.machine().firmware().await.unwrap().components;
-    let expected = [("bios", "U30"), ("bmc", "2.1")];
-    assert_eq!(told, expected.map(|(name, version)| (name.to_owned(), version.to_owned())));
+    let told = server.machine().firmware().await.unwrap();
+    assert_eq!(versions(&told), [("bios", "U30"), ("bmc", "2.1")]);
 }
 
 #[tokio::test]
@@ -72,25 +95,23 @@ async fn settings_wait_for_the_next_start() {
 #[tokio::test]
 async fn follows_update_across_bmc_faults() {
     let server = server();
-    let of = |url| FirmwareChange::Update { component: "BIOS", url };
     // The BMC restarts during the update.
     server.fail(LOOK, 503, "");
     server.fail(LOOK, 200, r#"{"TaskState": "Interrupted"}"#);
-    change(&server, of("http://mirror/1.1")).await.unwrap();
+    assert!(update(&server, "BIOS", "http://mirror/1.1").await.unwrap().is_confirmed);
     let told = server.machine().firmware().await.unwrap();
-    assert_eq!(told.components, [("System BIOS".to_owned(), "1.1".to_owned())]);
+    assert_eq!(versions(&told), [("System BIOS", "1.1")]);
     let orders = server.orders();
     assert!(orders[0].contains(r#""TransferProtocol":"HTTP""#), "{orders:?}");
 
-    let refused = change(&server, of("http://mirror/bad")).await.unwrap_err();
+    let refused = update(&server, "BIOS", "http://mirror/bad").await.unwrap_err();
     let expected = "the task ended as Exception: the image was looked at";
     assert!(refused.ends_with(expected), "{refused}");
     server.fail(LOOK, 200, r#"{"TaskState": "Completed", "TaskStatus": "Critical"}"#);
-    let refused = change(&server, of("http://mirror/1.2")).await.unwrap_err();
+    let refused = update(&server, "BIOS", "http://mirror/1.2").await.unwrap_err();
     assert!(refused.ends_with("the task ended as Completed, but Critical"), "{refused}");
     // For an unknown component, the image determines the target.
-    let order = FirmwareChange::Update { component: "bmc", url: "http://mirror/2.0" };
-    change(&server, order).await.unwrap();
+    update(&server, "bmc", "http://mirror/2.0").await.unwrap();
     assert!(!server.orders().last().unwrap().contains("Targets"));
 }
 
@@ -101,15 +122,13 @@ async fn rejects_unsupported_change_by_name() {
     let cases = [
         (FirmwareChange::Bios(&settings), "the BMC has no Bios"),
         (FirmwareChange::SecureBoot(true), "the BMC has no SecureBoot"),
-        (
-            FirmwareChange::Update { component: "bmc", url: "http://a/b" },
-            "the BMC has no UpdateService",
-        ),
     ];
     for (order, expected) in cases {
         let refused = change(&server, order).await.unwrap_err();
         assert!(refused.ends_with(expected), "{refused}");
     }
+    let refused = update(&server, "bmc", "http://a/b").await.unwrap_err();
+    assert!(refused.ends_with("the BMC has no UpdateService"), "{refused}");
     server.has_firmware();
     server.fail("PATCH", 503, "");
     let machine = server.machine();

@@ -49,7 +49,12 @@ impl Api {
         let node = reference.find_for(who.project(), &state)?;
         let untold = || ApiError::not_found("record of the firmware of node", &node.label());
         let told = self.firmware_of(node)?.ok_or_else(untold)?;
-        Ok(bessemer_wire::firmware::to_proto(told.firmware, told.at, told.revision))
+        Ok(bessemer_wire::firmware::to_proto(
+            told.firmware,
+            told.at,
+            told.revision,
+            state.firmware_values(node.id),
+        ))
     }
 
     pub(crate) async fn validate_node(

@@ -16,10 +16,11 @@ use bessemer_domain::model::rollout::{
 use bessemer_domain::model::selector::{Field, Selector};
 use bessemer_domain::queries::kexec::{FirmwareBoot, Start};
 use bessemer_domain::queries::preview::preview_turn;
+use bessemer_domain::queries::rollout::restarts;
 use bessemer_domain::{
     Accepted, Cause, CommandBody, Details, Invalid, Refused, Rejection, State, Subject,
 };
-use bessemer_proto::v1;
+use bessemer_proto::{message, v1};
 use bessemer_wire::{ApiError, rollout};
 use uuid::Uuid;
 
@@ -179,6 +180,11 @@ impl Api {
             status.waiting_on = None;
             status.missed_count = rollout::missed_count(&planned, Some(&terms));
             let refusal = planned.plan.check_not_empty().err();
+            let restarts = restarts(&state, terms.rollout.as_deref(), &planned.plan.nodes);
+            let of_tenant = |(tenant, count): (&str, u32)| {
+                message!(v1::TenantRestarts { tenant: tenant.to_owned(), count })
+            };
+            status.restarts = restarts.into_iter().map(of_tenant).collect();
             status.refusal = refusal.map(|it| it.rejection.to_string()).unwrap_or_default();
             status.warnings.extend(terms.first_boot_warning.into_iter().chain(kept));
         }

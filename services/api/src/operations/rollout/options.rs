@@ -1,11 +1,13 @@
 //! The runbooks, the limits for keys and the wait for releases of a rollout request.
 
-use bessemer_domain::model::baseline::Baseline;
+use std::time::SystemTime;
+
+use bessemer_domain::model::baseline::{Baseline, Drift};
 use bessemer_domain::model::rollout::{KeyLimit, Rollout, RolloutOptions, Standing};
 use bessemer_domain::queries::rollout::edited_runbooks;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
+use bessemer_wire::{ApiError, quantity, time};
 
 /// The most differences that a plan names for one node.
 const DIFFERENCES_MAX: usize = 3;
@@ -59,10 +61,18 @@ pub(super) fn add_drift(state: &State, options: &RolloutOptions, nodes: &mut [v1
             "its firmware has not been read".clone_into(&mut planned.reason);
             continue;
         }
+        if let Some(values) = values.filter(|it| baseline.drift(Some(*it)) == Drift::Equal) {
+            let age = quantity::age(Some(&time::to_proto(values.read_at)), SystemTime::now());
+            planned.reason =
+                format!("had no drift {age} ago; it is skipped if a new reading agrees");
+            planned.awaits_reading = true;
+            continue;
+        }
         let differences = baseline.differences(values);
         let named = differences.iter().take(DIFFERENCES_MAX).map(ToString::to_string);
         let rest = differences.len().saturating_sub(DIFFERENCES_MAX);
         let more = (rest > 0).then(|| format!("{rest} more"));
-        planned.reason = Vec::from_iter(named.chain(more)).join("; ");
+        let stale = values.filter(|it| it.is_stale).map(|_| "its reading is stale".to_owned());
+        planned.reason = Vec::from_iter(named.chain(more).chain(stale)).join("; ");
     }
 }

@@ -181,7 +181,7 @@ const fn power_state(state: PowerState) -> &'static str {
 fn target_power_state(node: &Node) -> Option<&'static str> {
     Some(match node.power.request.as_ref()?.target {
         PowerTarget::Reboot => "rebooting",
-        PowerTarget::SoftOff => "soft power off",
+        PowerTarget::SoftOff | PowerTarget::ShutDown => "soft power off",
         PowerTarget::SoftReboot => "soft rebooting",
         target => power_state(target.state()),
     })

@@ -15,7 +15,6 @@ mod patch;
 pub(super) mod raid;
 mod settings;
 pub(super) mod states;
-pub(super) mod steps;
 pub(super) mod traits;
 pub(super) mod validate;
 pub(super) mod vendor;

@@ -6,12 +6,12 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::model::node::{AGENT_PRIORITIES, Node, Step, Verb};
+use bessemer_domain::model::node::{Node, Verb};
 use bessemer_proto::v1;
+use bessemer_wire::step_list;
 use serde_json::{Map, Value};
 
 use super::fields::{NODE, STATES};
-use super::steps::{deploy_steps, requested, steps_of};
 use super::{config_drive, reference};
 use crate::operations::api::{Api, Freshness};
 use crate::operations::instance_info::{self, Malformed, ProvisionExtras};
@@ -223,7 +223,11 @@ fn brought(
     if !steps.is_null() && version < DEPLOY_STEPS_SINCE {
         return Err(Fault::since("deploy_steps", DEPLOY_STEPS_SINCE));
     }
-    Ok((drive, deploy_steps(&steps)?))
+    Ok((drive, steps_of("deploy_steps", &steps)?))
+}
+
+fn steps_of(field: &str, steps: &Value) -> Result<Vec<v1::RequestedStep>, Fault> {
+    Ok(step_list::read(field, steps, &["interface"])?.steps)
 }
 
 /// The common parts of a provision request.
@@ -264,41 +268,22 @@ impl ProvisionCall<'_> {
         if self.asked.version.0 < CLEAN_STEPS_SINCE {
             return Err(Fault::since("clean_steps", CLEAN_STEPS_SINCE));
         }
-        let mut clean = v1::CleanNodeRequest {
+        Ok(v1::CleanNodeRequest {
             command_id: self.command_id.clone(),
             node: self.node.clone(),
             version: self.asked.expected_version(),
+            plugin_steps: steps_of("clean_steps", steps)?,
             runbook,
             ..v1::CleanNodeRequest::default()
-        };
-        let mut priorities = AGENT_PRIORITIES.rev();
-        let mut follows_erasure = false;
-        for step in steps_of("clean_steps", steps)? {
-            let deletes_volumes = step["args"]["delete_existing"] == true;
-            let mut step = requested("clean_steps", step)?;
-            let is_own = Step::clean_step(&format!("{}.{}", step.interface, step.step)).is_ok();
-            if is_own && step.args.as_ref().is_none_or(|args| args.fields.is_empty()) {
-                clean.clean_steps.push(step.step);
-                continue;
-            }
-            // No agent can erase a volume that is deleted. Equal priorities keep their order.
-            follows_erasure |= deletes_volumes
-                && clean.clean_steps.iter().any(|it| it == Step::EraseDevices.name());
-            let last = follows_erasure.then(|| Step::EraseDevices.priority());
-            step.priority = step.priority.or(last).or_else(|| priorities.next());
-            clean.plugin_steps.push(step);
-        }
-        Ok(clean)
+        })
     }
 
     fn service(&self, steps: &Value, runbook: String) -> Result<v1::ServiceNodeRequest, Fault> {
-        let steps = steps_of("service_steps", steps)?.iter();
-        let steps = steps.map(|step| requested("service_steps", step));
         Ok(v1::ServiceNodeRequest {
             command_id: self.command_id.clone(),
             node: self.node.clone(),
             version: self.asked.expected_version(),
-            service_steps: steps.collect::<Result<_, _>>()?,
+            service_steps: steps_of("service_steps", steps)?,
             runbook,
         })
     }

@@ -271,7 +271,11 @@ async fn shows_firmware_and_sets_secure_boot_by_step() {
         (&json!("management"), &json!("set_secure_boot"))
     );
     let bios_settings = json!({"NumCores": 10, "ProcTurboMode": "Enabled"});
-    let component = FirmwareComponent { name: "BMC".to_owned(), version: "2.1".to_owned() };
+    let component = FirmwareComponent {
+        name: "BMC".to_owned(),
+        version: "2.1".to_owned(),
+        ..Default::default()
+    };
     let firmware = Firmware {
         bios_registry: serde_json::Map::new(),
         bios: bios_settings.as_object().unwrap().clone(),

@@ -7,8 +7,8 @@ use bessemer_domain::queries::network::check_start;
 use bessemer_hardware::redfish::Finding;
 use bessemer_hardware::{
     self as hardware, BootDevice, Firmware, FirmwareChange, FirmwareFile, HardwareError,
-    HealthReport, Indicator, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Update,
-    Upkeep, Volume, WantedVolume,
+    HealthReport, Indicator, PendingSettings, SerialConsole, StagedTask, Subscriptions, Summary,
+    SystemInfo, Traces, Update, UpdateRules, Upkeep, Volume, WantedVolume, Written,
 };
 
 use super::{Bmc, Medium, boot_mode_to_hardware};
@@ -171,6 +171,14 @@ impl Bmc<'_> {
         Ok(self.machine.shut_down(&|| permit.entitled()).await?)
     }
 
+    /// See [`hardware::Bmc::request_shutdown`].
+    pub(in crate::bmc) async fn request_shutdown(&self) -> Result<(), BmcError> {
+        let is_first = self.is_system_untouched();
+        let permit = self.power_permit().await?;
+        self.note_refusal(is_first, self.machine.request_shutdown(&|| permit.entitled()).await)
+            .await
+    }
+
     pub(crate) async fn inject_nmi(&self) -> Result<(), BmcError> {
         let permit = self.permit().await?;
         Ok(self.machine.inject_nmi(&|| permit.entitled()).await?)
@@ -246,21 +254,42 @@ impl Bmc<'_> {
     pub(crate) async fn upload_firmware(
         &self,
         component: &str,
+        form: usize,
         file: FirmwareFile,
-    ) -> Result<Option<StagedTask>, BmcError> {
+    ) -> Result<Update, BmcError> {
         let permit = self.permit().await?;
-        Ok(self.machine.upload_firmware(component, file, &|| permit.entitled()).await?)
+        Ok(self.machine.upload_firmware(component, form, file, &|| permit.entitled()).await?)
     }
 
-    pub(crate) fn take_task_success(&self) -> bool {
-        self.machine.take_task_success()
+    pub(crate) async fn update_rules(&self) -> Result<UpdateRules, HardwareError> {
+        self.machine.update_rules().await
     }
 
-    pub(crate) async fn firmware_version(
+    pub(crate) async fn update_traces(&self) -> Result<Traces, HardwareError> {
+        self.machine.update_traces().await
+    }
+
+    pub(crate) async fn find_update(
         &self,
-        component: &str,
-    ) -> Result<Option<String>, HardwareError> {
-        self.machine.firmware_version(component).await
+        before: &Traces,
+    ) -> Result<Option<Update>, HardwareError> {
+        self.machine.find_update(before).await
+    }
+
+    pub(crate) async fn follow_update(
+        &self,
+        task: Option<&str>,
+        before: &Traces,
+    ) -> Result<Written, HardwareError> {
+        self.machine.follow_update(task, before).await
+    }
+
+    pub(crate) async fn can_cycle_power(&self) -> Result<bool, HardwareError> {
+        self.machine.can_cycle_power().await
+    }
+
+    pub(crate) async fn pending_settings(&self) -> Result<PendingSettings, HardwareError> {
+        self.machine.pending_settings().await
     }
 
     pub(crate) async fn running_update(&self) -> Result<Option<String>, HardwareError> {
@@ -281,7 +310,7 @@ impl Bmc<'_> {
         self.machine.boots_from(device).await
     }
 
-    pub(crate) async fn wait_for(&self, task: &StagedTask) -> Result<(), HardwareError> {
+    pub(crate) async fn wait_for(&self, task: &StagedTask) -> Result<bool, HardwareError> {
         self.machine.wait_for(task).await
     }
 
@@ -342,7 +371,10 @@ impl Bmc<'_> {
     }
 
     pub(crate) async fn maintain(&self, upkeep: Upkeep) -> Result<(), BmcError> {
-        let permit = self.permit().await?;
+        let permit = match upkeep {
+            Upkeep::CyclePower => self.power_permit().await?,
+            Upkeep::ClearJobs | Upkeep::Restart => self.permit().await?,
+        };
         Ok(self.machine.maintain(upkeep, &|| permit.entitled()).await?)
     }
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bessemer_domain::model::ids::Incarnation;
 use bessemer_hardware::{
-    Bmc, BootDevice, BootMode, BootStatus, FenceCheck, Firmware, FirmwareChange, HardwareError,
-    Indicator, Inventory, SerialConsole, StagedTask, Summary, SystemInfo, Update, Upkeep, Volume,
-    WantedVolume,
+    Bmc, BootDevice, BootMode, BootPhase, BootStatus, FenceCheck, Firmware, FirmwareChange,
+    HardwareError, Indicator, Inventory, SerialConsole, StagedTask, Summary, SystemInfo, Traces,
+    Update, Upkeep, Volume, WantedVolume, Written,
 };
 use futures::future::BoxFuture;
 
@@ -89,6 +89,10 @@ impl Bmc for Link {
                 .stage
                 .zip(hardware.starts.last())
                 .map(|(stage, at)| stage(at.elapsed())),
+            phase: hardware.state.is_on.then(|| match hardware.state.running {
+                Some(_) => BootPhase::System,
+                None => BootPhase::Firmware,
+            }),
         };
         Box::pin(std::future::ready(Ok(status)))
     }
@@ -117,12 +121,12 @@ impl Bmc for Link {
         self.read("match_volumes", |state| vec![state.volumes.first().cloned()])
     }
 
-    fn wait_for<'a>(&'a self, _: &'a StagedTask) -> Reply<'a> {
+    fn wait_for<'a>(&'a self, _: &'a StagedTask) -> Reply<'a, bool> {
         Box::pin(self.world.call("wait_for", async {
             while !self.machine.lock().state.pending.is_empty() {
                 tokio::time::sleep(Duration::from_secs(10)).await;
             }
-            Ok(())
+            Ok(true)
         }))
     }
 
@@ -134,9 +138,13 @@ impl Bmc for Link {
         self.write("power_off", entitled, Machine::power_off)
     }
 
-    fn reset<'a>(&'a self, _: bool, entitled: FenceCheck<'a>) -> Reply<'a> {
-        self.write("reset", entitled, |machine| {
-            machine.power_off();
+    fn reset<'a>(&'a self, is_graceful: bool, entitled: FenceCheck<'a>) -> Reply<'a> {
+        self.write("reset", entitled, move |machine| {
+            if is_graceful {
+                machine.halt()
+            } else {
+                machine.power_off()
+            }
             machine.power_on();
         })
     }
@@ -172,7 +180,6 @@ impl Bmc for Link {
             FirmwareChange::Bios(settings) => Change::Bios(settings["Turbo"].clone()),
             FirmwareChange::ResetBios => Change::Bios("default".into()),
             FirmwareChange::SecureBoot(enabled) => Change::SecureBoot(enabled),
-            FirmwareChange::Update { component, .. } => Change::Component(component.to_owned()),
         };
         self.write("change_firmware", entitled, |machine| drop(task_for(machine, change)))
     }
@@ -184,8 +191,36 @@ impl Bmc for Link {
         entitled: FenceCheck<'a>,
     ) -> Reply<'a, Update> {
         let change = Change::Component(component.to_owned());
-        self.write("update_firmware", entitled, |machine| {
-            task_for(machine, change).map_or(Update::Done, Update::Staged)
+        self.write("update_firmware", entitled, move |machine| {
+            machine.lock().state.flashed.push(component.to_owned());
+            if component == "bmc" {
+                machine.lock().state.apply(change);
+            } else {
+                machine.change(change);
+            }
+            Update::Started(Some("/task".to_owned()))
+        })
+    }
+
+    fn update_traces(&self) -> Reply<'_, Traces> {
+        self.read("update_traces", |state| Traces {
+            tasks: state.flashed.clone(),
+            ..Traces::default()
+        })
+    }
+
+    fn find_update<'a>(&'a self, before: &'a Traces) -> Reply<'a, Option<Update>> {
+        Box::pin(async {
+            let is_new = self.update_traces().await? != *before;
+            Ok(is_new.then(|| Update::Started(Some("/task".to_owned()))))
+        })
+    }
+
+    fn follow_update<'a>(&'a self, _: Option<&'a str>, _: &'a Traces) -> Reply<'a, Written> {
+        self.read("follow_update", |state| {
+            let is_staged = state.pending.iter().any(|it| matches!(it, Change::Component(_)));
+            let staged = is_staged.then(|| StagedTask::at("/task".to_owned()));
+            Written { staged, is_confirmed: !is_staged, ..Written::default() }
         })
     }
 
@@ -231,8 +266,12 @@ impl Bmc for Link {
         panic!("no step sets the indicator")
     }
 
+    fn request_shutdown<'a>(&'a self, entitled: FenceCheck<'a>) -> Reply<'a> {
+        self.write("request_shutdown", entitled, Machine::press_button)
+    }
+
     fn shut_down<'a>(&'a self, _: FenceCheck<'a>) -> Reply<'a> {
-        panic!("no step requests a shutdown")
+        panic!("no step waits for a shutdown without a limit")
     }
 
     fn inject_nmi<'a>(&'a self, _: FenceCheck<'a>) -> Reply<'a> {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bessemer_hardware::{Disk, Firmware, Upkeep, Volume};
+use bessemer_hardware::{Component, Disk, Firmware, Upkeep, Volume};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::agent::{self, Writes};
@@ -12,6 +12,8 @@ use super::world::World;
 
 /// Longer than a conductor waits for an agent that was connected before.
 pub(super) const BOOT_TIME: Duration = Duration::from_secs(183);
+
+pub(super) const SHUTDOWN_TIME: Duration = Duration::from_secs(47);
 
 /// The machine state that an interruption must not affect.
 #[derive(Debug, Default)]
@@ -30,6 +32,10 @@ pub(super) struct State {
     pub(super) pending: Vec<Change>,
     pub(super) upkeep: Option<Upkeep>,
     pub(super) writes: Writes,
+    /// The components for which the BMC has accepted an image, in order.
+    pub(super) flashed: Vec<String>,
+    /// How often a deployed system has lost its power without a shutdown.
+    pub(super) power_cuts: u32,
     /// The VLAN of the machine's switch port, once set.
     pub(super) vlan: Option<u16>,
 }
@@ -44,13 +50,13 @@ pub(super) enum Change {
 }
 
 impl State {
-    fn apply(&mut self, change: Change) {
+    pub(super) fn apply(&mut self, change: Change) {
         match change {
             Change::Bios(value) => drop(self.firmware.bios.insert("Turbo".to_owned(), value)),
             Change::SecureBoot(enabled) => self.firmware.secure_boot = Some(enabled),
             Change::Component(name) => {
-                self.firmware.components.retain(|(other, _)| *other != name);
-                self.firmware.components.push((name, "2".to_owned()));
+                self.firmware.components.retain(|it| it.name != name);
+                self.firmware.components.push(Component::new(&name, "2"));
             }
             Change::CreateVolume if self.volumes.is_empty() => {
                 self.volumes_created += 1;
@@ -76,6 +82,9 @@ pub(super) struct Hardware {
     pub(super) starts: Vec<tokio::time::Instant>,
     /// The BMC confirms this many requests to power a running system off, and ignores them.
     pub(super) false_power_offs: u32,
+    /// Whether the deployed system ignores the power button.
+    pub(super) ignores_button: bool,
+    shutdown: Option<AbortOnDropHandle<()>>,
 }
 
 #[derive(Clone)]
@@ -91,6 +100,8 @@ impl Machine {
         for change in [Change::Bios("on".into()), Change::SecureBoot(false), Change::CreateVolume] {
             machine.lock().state.apply(change);
         }
+        machine.lock().state.firmware.components =
+            ["bios", "bmc"].map(|it| Component::new(it, "1")).into();
         machine
     }
 
@@ -120,8 +131,30 @@ impl Machine {
             self.world.log().faults.push("power cut while firmware applied changes".to_owned());
         }
         state.is_on = false;
-        state.running = None;
+        state.power_cuts += u32::from(state.running.take().is_some_and(|it| it == "Disk"));
         hardware.system = None;
+        hardware.shutdown = None;
+    }
+
+    /// Only a system on the disk obeys the power button.
+    pub(super) fn press_button(&self) {
+        let mut hardware = self.lock();
+        if hardware.state.running.as_deref() != Some("Disk") || hardware.ignores_button {
+            return;
+        }
+        let machine = self.clone();
+        hardware.shutdown.get_or_insert_with(|| {
+            AbortOnDropHandle::new(tokio::spawn(async move {
+                tokio::time::sleep(SHUTDOWN_TIME).await;
+                machine.halt();
+            }))
+        });
+    }
+
+    /// Ends a shutdown.
+    pub(super) fn halt(&self) {
+        self.lock().state.running.take_if(|it| it == "Disk");
+        self.power_off();
     }
 
     pub(super) fn power_on(&self) {

@@ -87,6 +87,40 @@ table! {
     bmc_reset: Plan::ManualClean => [Firmware(_)];
     firmware_update: Plan::ManualClean => [Firmware(_)];
     firmware_update_without_agent: Plan::Service => [Firmware(_)];
+    bmc_update_beside_a_system: Plan::Service => [Firmware(_)];
+    baseline: Plan::Service => [Firmware(_), WaitForSystem];
+    service_of_a_stuck_system: Plan::Service => [PrepareService];
+}
+
+#[test]
+fn system_loses_its_power_only_if_it_does_not_shut_down_or_its_disks_are_erased() {
+    let cases = [
+        (scenarios::service(), 0),
+        (scenarios::service_without_agent(), 0),
+        (scenarios::rescue(), 0),
+        (scenarios::rescue_on_tenant_network(), 0),
+        (scenarios::baseline(), 0),
+        (scenarios::undeploy(), 0),
+        (scenarios::service_of_a_stuck_system(), 1),
+        (scenarios::undeploy_from_tenant_network(), 1),
+    ];
+    for (place, (scenario, cuts)) in cases.into_iter().enumerate() {
+        let state = site::run(&scenario, None).end_state;
+        assert!(state.contains(&format!("power_cuts: {cuts},")), "case {place}: {state}");
+    }
+}
+
+#[test]
+fn baseline_costs_one_restart_and_the_image_of_the_bmc_none() {
+    let deployed = site::run(&scenarios::active(), None).boots;
+    for (scenario, restarts, flashed) in [
+        (scenarios::baseline(), 1, r#"flashed: ["bmc", "bios"]"#),
+        (scenarios::bmc_update_beside_a_system(), 0, r#"flashed: ["bmc"]"#),
+    ] {
+        let run = site::run(&scenario, None);
+        assert_eq!((run.boots - deployed, &run.faults[..]), (restarts, &[][..]));
+        assert!(run.end_state.contains(flashed), "{}", run.end_state);
+    }
 }
 
 #[test]

@@ -2,11 +2,13 @@
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb as Verb;
-use bessemer_domain::model::ids::{NodeId, PortId};
+use bessemer_domain::model::ids::{NodeId, PortId, RolloutId};
 use bessemer_domain::model::node::{
     BootInterface, DeployInterface, DeploymentSpec, NodeSpec, RaidConfig, RequestedStep, Step,
 };
+use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::port::PortChange;
+use bessemer_domain::model::rollout::{Limits, RolloutOptions, RolloutSpec};
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_proto::v1;
 use bessemer_wire::deployment::spec_from_proto;
@@ -24,6 +26,8 @@ pub(super) struct Scenario {
     pub(super) commands: Vec<CommandBody>,
     /// Whether the BMC leaves changes to the next boot.
     pub(super) stages_changes: bool,
+    /// Whether the deployed system ignores the power button.
+    pub(super) ignores_button: bool,
 }
 
 impl Scenario {
@@ -75,7 +79,7 @@ fn available() -> Scenario {
     verify().with(|spec| spec.automated_clean = Some(false)).then(Verb::Provide)
 }
 
-fn active() -> Scenario {
+pub(super) fn active() -> Scenario {
     available().then(Verb::Deploy(image()))
 }
 
@@ -103,7 +107,8 @@ fn firmware_images() -> Value {
 
 pub(super) fn verify() -> Scenario {
     let spec = NodeSpec { driver: "redfish".to_owned(), ..NodeSpec::default() };
-    Scenario { spec, commands: Vec::new(), stages_changes: false }.then(Verb::Manage)
+    Scenario { spec, commands: Vec::new(), stages_changes: false, ignores_button: false }
+        .then(Verb::Manage)
 }
 
 pub(super) fn adopt() -> Scenario {
@@ -306,6 +311,40 @@ pub(super) fn firmware_update() -> Scenario {
 
 pub(super) fn firmware_update_without_agent() -> Scenario {
     active().then(Verb::Service(vec![step("firmware.update", 1, firmware_images())])).staged()
+}
+
+pub(super) fn service_of_a_stuck_system() -> Scenario {
+    Scenario { ignores_button: true, ..service() }
+}
+
+pub(super) fn bmc_update_beside_a_system() -> Scenario {
+    let image = json!({"component": "bmc", "url": "http://images/firmware.bin"});
+    active()
+        .then(Verb::Service(vec![step("firmware.update", 1, json!({"settings": [image]}))]))
+        .staged()
+}
+
+/// A rollout of a setting and of two images.
+pub(super) fn baseline() -> Scenario {
+    let setting = json!({"settings": [{"name": "Turbo", "value": "off"}]});
+    let steps = [
+        step("bios.apply_configuration", 2, setting),
+        step("firmware.update", 1, firmware_images()),
+    ];
+    let runbook = json!({"kind": "runbook", "name": "CUSTOM_A", "steps": steps});
+    let mut options = RolloutOptions::default();
+    options.runbooks.push(serde_json::from_value(runbook).unwrap());
+    let mut scenario = active().with(|spec| spec.traits.extend("CUSTOM_A".parse())).staged();
+    let limits = Limits { canary: 1, max_in_flight: 1, max_failed_percent: 0 };
+    let rollout = CommandBody::CreateRollout {
+        rollout: RolloutId::new(Uuid::from_u128(1)),
+        spec: Box::new(RolloutSpec::for_runbooks(None, limits, None)),
+        nodes: vec![NODE],
+        image_bytes: None,
+    };
+    let terms = Terms { rollout: Some(Box::new(options)), ..Terms::default() };
+    scenario.commands.push(rollout.with_terms(terms));
+    scenario
 }
 
 pub(super) fn deploy_on_tenant_network() -> Scenario {

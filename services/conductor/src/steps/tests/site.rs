@@ -44,6 +44,7 @@ pub(super) fn run(scenario: &Scenario, interrupt_at: Option<usize>) -> Run {
 async fn run_to_end(scenario: &Scenario, interrupt_at: Option<usize>) -> Run {
     let world = World::new(scenario.spec.clone());
     let machine = Machine::new(&world, scenario.stages_changes);
+    machine.lock().ignores_button = scenario.ignores_button;
     let (first, first_lease) = conductor(&world, &machine);
     let (command, setup) = scenario.commands.split_last().unwrap();
     for command in setup {

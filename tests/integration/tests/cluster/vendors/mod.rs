@@ -6,6 +6,7 @@
 
 mod features;
 mod ignored;
+mod names;
 mod operations;
 mod qualify;
 mod quirks;

@@ -246,9 +246,9 @@ impl Machine<'_> {
                 self.name
             );
         }
-        let names: std::collections::BTreeSet<_> =
-            listed.iter().map(|component| &component.name).collect();
-        assert_eq!(names.len(), listed.len(), "{} lists a name twice: {listed:?}", self.name);
+        let distinct: std::collections::BTreeSet<_> =
+            listed.iter().map(|component| (&component.name, &component.version)).collect();
+        assert_eq!(distinct.len(), listed.len(), "{} lists a version twice: {listed:?}", self.name);
         let nics = listed.iter().filter(|it| it.name.starts_with("nic:")).count();
         assert!(nics > 0 || self.name != "hpe-dl380a-gen12", "{listed:?}");
         (listed.len() - nics).to_string()

@@ -141,11 +141,11 @@ pub(super) fn stage(run: &mut Run) {
 }
 
 fn power_command(run: &mut Run) -> CommandBody {
-    use PowerTarget::{Nmi, Off, On, Reboot, SoftOff, SoftReboot};
+    use PowerTarget::{Nmi, Off, On, Reboot, ShutDown, SoftOff, SoftReboot};
     CommandBody::SetPower {
         node: run.node_id(),
         expected_version: None,
-        target: run.pick(&[On, On, Off, Reboot, SoftOff, SoftReboot, Nmi]),
+        target: run.pick(&[On, On, Off, Reboot, SoftOff, SoftReboot, ShutDown, Nmi]),
         limit_seconds: run.chance(10).then_some(30),
         boot_device: run.chance(10).then_some(BootOnce::Disk),
     }

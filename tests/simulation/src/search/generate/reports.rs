@@ -139,6 +139,7 @@ pub(super) fn sync_firmware(run: &mut Run) {
     let mut firmware = Box::<Firmware>::default();
     firmware.bios.insert("ProcTurboMode".to_owned(), run.pick(&["Enabled", "Disabled"]).into());
     let recorded = node.firmware.filter(|_| run.chance(90));
+    let firmware = run.chance(70).then_some(firmware);
     run.report(CommandBody::SyncFirmware {
         node: node.id,
         conductor,
@@ -176,6 +177,7 @@ pub(super) fn record_machine(run: &mut Run) {
         3 => MachineFact::SecureBoot(run.chance(50), cause),
         4 => MachineFact::Model(MachineModel { vendor: "Acme".to_owned(), ..Default::default() }),
         5 => MachineFact::BootTokenRequired(run.chance(50)),
+        6 => MachineFact::BootTime(run.pick(&[60, 300])),
         _ => MachineFact::EarlyBoot(run.pick(&[EarlyBoot::Started, EarlyBoot::PoweredOn])),
     };
     let epoch = epoch(run, &node);

@@ -331,6 +331,15 @@ pub(crate) fn turn(
     let awaits_boot = is_canary && canary::awaits_boot(state, spec, node);
     let mut events =
         provision::deploy_in_turn(state, origin.0, node, *verb, deployment, terms, awaits_boot)?;
+    // A limit for racks counts the machines that are down.
+    let has_limits = terms.rollout.as_ref().is_some_and(|it| !it.key_limits.is_empty());
+    for event in events.iter_mut().filter(|_| has_limits && *verb == Verb::Rebuild) {
+        if let Event::PlanStarted { plan } = event
+            && plan.steps.iter().any(|it| it.step.boots_instance())
+        {
+            runbook::add_wait(spec, node, plan);
+        }
+    }
     events.extend(super::tenure::renewed_allocation(state, node, terms));
     let events = events.into_iter().map(|event| (Subject::Node(id), event)).collect();
     let mut events = super::terms::apply(state, terms, events)?;

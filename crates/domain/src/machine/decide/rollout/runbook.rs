@@ -2,10 +2,12 @@
 //!
 //! - A deployed node gets a service. A free one gets a manual cleaning, and returns to its state.
 //!   A machine that was off is powered off again.
-//! - A node that has no drift, or cannot take the order when its turn comes, is skipped.
+//! - A node that cannot take the order when its turn comes is skipped. So is one without drift, but
+//!   only by a reading that is newer than the rollout.
+//! - The turn of a deployed node lasts until its system has booted or has passed the health check.
 //! - A turn succeeds if its plan does, every update was read back, and no value differs.
-//! - A turn that has not restarted the machine had nothing to change. It counts as skipped, because
-//!   it proves nothing as a canary.
+//! - A turn without an image or a restart had nothing to change. It counts as skipped, because it
+//!   proves nothing as a canary.
 //!
 //! The reasons are stored format.
 
@@ -17,13 +19,13 @@ use crate::model::baseline::{Baseline, Drift};
 use crate::model::ids::{NodeId, PlanId, RolloutId};
 use crate::model::json::JsonMap;
 use crate::model::node::{
-    Node, Plan, PowerState, Provision, ProvisionState, RequestedStep, Step, StepKind, StepStatus,
-    Trigger, Verb,
+    Node, Plan, PlannedStep, PowerState, Provision, ProvisionState, RequestedStep, Step, StepKind,
+    StepStatus, Trigger, Verb,
 };
 use crate::model::observation::NOT_VERIFIED;
 use crate::model::operation::OperationKind;
 use crate::model::order::Terms;
-use crate::model::rollout::{NO_DRIFT, Rollout, RolloutOptions};
+use crate::model::rollout::{NO_DRIFT, Rollout, RolloutOptions, RolloutSpec};
 use crate::model::template::TemplateSpec;
 
 /// The runbooks of a rollout, each parsed once for all nodes.
@@ -51,7 +53,10 @@ impl<'a> Runbooks<'a> {
     /// The reason to skip the node, if it has one now.
     pub(super) fn check(&self, state: &State, node: &Node) -> Result<(), String> {
         let (runbook, baseline) = self.of(node)?;
-        verb_for(state, node, runbook, baseline).map(drop)
+        match baseline.drift(state.firmware_values(node.id)) {
+            Drift::Equal => Ok(()),
+            Drift::Different | Drift::Unknown => verb_for(state, node, runbook, baseline).map(drop),
+        }
     }
 
     /// The number of the node's components that are known to need an image.
@@ -71,7 +76,8 @@ pub(super) fn begin(
     let subject = Subject::Rollout(rollout.id);
     let origin = (rollout.deployment_of(id), rollout.id);
     let node = state.node(id).ok_or_else(|| "was deleted".to_owned());
-    match node.and_then(|it| order(state, origin, it, runbook, &Baseline::of(&runbook.steps))) {
+    let baseline = Baseline::of(&runbook.steps);
+    match node.and_then(|it| order(state, origin, it, (runbook, &baseline), &rollout.spec)) {
         Ok(events) => [vec![(subject, Event::RolloutNodeBegun { node: id })], events].concat(),
         Err(reason) => vec![(subject, Event::RolloutNodeSkipped { node: id, reason })],
     }
@@ -107,13 +113,24 @@ fn verb_for(
     Ok(verb)
 }
 
+/// Ends a plan that leaves a real machine running with the wait for its system, unless a health
+/// check takes the place of that.
+pub(super) fn add_wait(spec: &RolloutSpec, node: &Node, plan: &mut Plan) {
+    let is_settled = plan.steps.last().is_some_and(|it| {
+        it.step.awaits_system() || matches!(it.step.kind(), StepKind::PowerOff(_))
+    });
+    if !is_settled && spec.health_check.is_none() && !node.spec.is_fake() {
+        plan.steps.push(PlannedStep::new(Step::WaitForSystem));
+    }
+}
+
 /// The events of the node's order, or the reason to skip it.
 pub(crate) fn order(
     state: &State,
     (id, rollout): (PlanId, RolloutId),
     node: &Node,
-    runbook: &TemplateSpec,
-    baseline: &Baseline,
+    (runbook, baseline): (&TemplateSpec, &Baseline),
+    spec: &RolloutSpec,
 ) -> Result<Vec<(Subject, Event)>, String> {
     let verb = verb_for(state, node, runbook, baseline)?;
     let mut steps = runbook.steps.clone();
@@ -134,6 +151,11 @@ pub(crate) fn order(
         false => clean(state, id, node, steps),
     };
     let mut events = events.map_err(|it| stored_text(&it.rejection))?;
+    for (_, event) in events.iter_mut().filter(|_| verb == Verb::Service) {
+        if let Event::PlanStarted { plan } = event {
+            add_wait(spec, node, plan);
+        }
+    }
     let kind = OperationKind::Provision(verb);
     operation::start(state, node.id, (id, Some(rollout)), kind, &Terms::default(), &mut events);
     Ok(events)
@@ -197,7 +219,9 @@ pub(super) fn end(
     if let Some(note) = unverified_update(state, id, plan).filter(|_| drift != Drift::Equal) {
         return failed(format!("the update is {note}"));
     }
-    if !baseline.is_empty() && !state.parts(id).firmware.has_restarted && !plan.uses_agent() {
+    let updates = &state.parts(id).firmware;
+    if !baseline.is_empty() && !updates.has_restarted && !updates.has_flashed && !plan.uses_agent()
+    {
         return Some(Event::RolloutNodeSkipped { node: id, reason: NO_DRIFT.to_owned() });
     }
     let stays_off =

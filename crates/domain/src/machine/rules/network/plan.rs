@@ -20,10 +20,8 @@ pub(crate) fn add_network_steps(state: &State, node: &Node, plan: &mut Plan) {
     }
     let service = plan.service_network();
     let touches = |it: &PlannedStep| it.step.touches_machine();
-    let boots_instance =
-        |it: &PlannedStep| matches!(it.step, Step::BootInstance | Step::BootRamdisk);
     let first_touch = plan.steps.iter().position(touches);
-    let boot = plan.steps.iter().position(boots_instance);
+    let boot = plan.steps.iter().position(|it| it.step.boots_instance());
     let end = plan.steps.len();
 
     let first = match service {

@@ -7,6 +7,8 @@
 //! 2. The nodes that share its canaries have room, as the nodes of any rollout have.
 //! 3. For each of its values, fewer nodes than the key's limit are busy or failed.
 //!
+//! A node that had no drift is not chosen until a new reading shows some.
+//!
 //! A failed node counts until a client dismisses it. If only such nodes hold the others back, the
 //! rollout stops.
 
@@ -15,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Next, label_of, reason_to_stop, width};
 use crate::machine::State;
+use crate::model::baseline::{Baseline, Drift};
 use crate::model::ids::NodeId;
 use crate::model::node::PowerState;
 use crate::model::rollout::{Group, Rollout, RolloutOptions, RolloutSpec, Schedule, Turns};
@@ -38,8 +41,15 @@ pub fn of(state: &State, spec: &RolloutSpec, options: &RolloutOptions, ids: &[No
     let mut known_values = BTreeMap::new();
     let mut groups = BTreeMap::new();
     let mut nodes = BTreeMap::new();
+    let mut unread = BTreeSet::new();
+    let baselines: Vec<_> = options.runbooks.iter().map(|it| Baseline::of(&it.steps)).collect();
     for node in ids.iter().filter_map(|id| state.node(*id)) {
         let runbook = options.runbook_of(node);
+        if runbook
+            .is_some_and(|it| baselines[it].drift(state.firmware_values(node.id)) == Drift::Equal)
+        {
+            unread.insert(node.id);
+        }
         let is_running = node.deployment.is_some() && node.power.state != Some(PowerState::Off);
         let is_checked = spec.health_check.is_some() && is_running;
         let canary = number(&mut canaries, runbook.map(|it| (it, node.model(), is_checked)));
@@ -55,7 +65,7 @@ pub fn of(state: &State, spec: &RolloutSpec, options: &RolloutOptions, ids: &[No
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by_key(|it| it.1);
     let groups = groups.into_iter().map(|it| it.0).collect();
-    Schedule { options: options.clone(), groups, nodes }
+    Schedule { options: options.clone(), groups, nodes, unread }
 }
 
 /// The numbers that the three conditions compare.
@@ -103,7 +113,7 @@ impl Counts {
 
 /// The next action of a running rollout that has pending nodes.
 pub(super) fn next_move(state: &State, rollout: &Rollout, turns: &Turns) -> Next {
-    let Schedule { options, groups, nodes } = &*turns.schedule;
+    let Schedule { options, groups, nodes, .. } = &*turns.schedule;
     let limits = rollout.spec.limits;
     let counts = Counts::of(rollout, turns);
     let is_canary = |node| {
@@ -123,11 +133,15 @@ pub(super) fn next_move(state: &State, rollout: &Rollout, turns: &Turns) -> Next
     }
     let has_room: Vec<_> = groups.iter().map(|it| counts.has_room(rollout, options, it)).collect();
     let pending = rollout.plan.nodes[rollout.begun..].iter().copied();
-    let mut open = pending.filter(|it| has_room[nodes[it]] && !turns.waiting.contains(it));
+    let mut open = pending.filter(|it| {
+        !turns.unread.contains(it) && has_room[nodes[it]] && !turns.waiting.contains(it)
+    });
     match open.clone().find(|it| !state.is_held(*it)) {
         Some(node) if may_start(node) => Next::Begin(node),
         Some(node) => Next::AwaitRelease(node),
-        None if busy == 0 && open.next().is_none() => Next::Stop(blockade(state, rollout, turns)),
+        None if busy == 0 && turns.unread.is_empty() && open.next().is_none() => {
+            Next::Stop(blockade(state, rollout, turns))
+        }
         None => Next::Wait,
     }
 }

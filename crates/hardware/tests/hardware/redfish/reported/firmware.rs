@@ -59,7 +59,7 @@ pub(super) const ROWS: &[Row] = &[
             update_with(bmc, vec![(202, json!({"TaskState": "Running", "Oem": dell})); 3]);
         },
         calls: &[Call::Update("bios")],
-        is_right: |_, outcome| shows(outcome, "Staged"),
+        is_right: |_, outcome| shows(outcome, "staged: Some"),
     },
     Row {
         source: "sushy 5.14.0",
@@ -86,8 +86,8 @@ pub(super) const ROWS: &[Row] = &[
         source: "Ironic 2159959",
         behaviour: "the task of an update vanishes, which is no proof of success",
         arrange: |bmc| update_with(bmc, vec![(202, json!({"TaskState": "Running"}))]),
-        calls: &[Call::Update("bios"), Call::HasTaskSuccess],
-        is_right: |_, outcome| shows(outcome, "false"),
+        calls: &[Call::Update("bios")],
+        is_right: |_, outcome| shows(outcome, "is_confirmed: false"),
     },
     Row {
         source: "Ironic 2136089, 2141565",
@@ -96,8 +96,10 @@ pub(super) const ROWS: &[Row] = &[
             let polls = [(200, "New"), (200, "Running"), (202, "Completed")];
             update_with(bmc, polls.map(|it| (it.0, json!({"TaskState": it.1}))).to_vec());
         },
-        calls: &[Call::Update("bios"), Call::HasTaskSuccess],
-        is_right: |bmc, outcome| shows(outcome, "true") && bmc.bodies("GET", TASK).len() == 3,
+        calls: &[Call::Update("bios")],
+        is_right: |bmc, outcome| {
+            shows(outcome, "is_confirmed: true") && bmc.bodies("GET", TASK).len() == 3
+        },
     },
     Row {
         source: "Ironic 2136088, 2145063, 2146248",
@@ -107,7 +109,7 @@ pub(super) const ROWS: &[Row] = &[
             update_with(bmc, vec![(202, json!({"TaskState": "Starting", "Messages": messages}))]);
         },
         calls: &[Call::Update("nic:1")],
-        is_right: |_, outcome| shows(outcome, "Staged"),
+        is_right: |_, outcome| shows(outcome, "staged: Some"),
     },
     Row {
         source: "Ironic 2130990, bba3041cc",
@@ -130,7 +132,10 @@ pub(super) const ROWS: &[Row] = &[
             bmc.collect(CHASSIS, "NetworkAdapters", &[("DE080000", adapter)]);
         },
         calls: &[Call::Firmware],
-        is_right: |_, outcome| shows(outcome, r#"("nic:MY42", "4.5")"#),
+        is_right: |_, outcome| {
+            shows(outcome, r#"former_name: Some("nic:MY42")"#)
+                && !shows(outcome, r#" name: "nic:DE080000""#)
+        },
     },
     Row {
         source: "Ironic story 2011154",

@@ -74,7 +74,6 @@ pub(super) enum Call {
     Registry,
     SetBios,
     Update(&'static str),
-    HasTaskSuccess,
     ClearJobs,
     CreateMirror,
 }
@@ -199,10 +198,9 @@ impl Call {
                 let settings = Map::from_iter([("NumCores".to_owned(), json!(4))]);
                 shown(machine.change_firmware(FirmwareChange::Bios(&settings), &unclaimed).await)
             }
-            Self::Update(name) => {
-                shown(machine.update_firmware(name, "http://images.example/2.0", &unclaimed).await)
-            }
-            Self::HasTaskSuccess => shown(Ok(machine.take_task_success())),
+            Self::Update(name) => shown(
+                crate::redfish::firmware::flash(machine, name, "http://images.example/2.0").await,
+            ),
             Self::ClearJobs => shown(machine.maintain(Upkeep::ClearJobs, &unclaimed).await),
             Self::CreateMirror => {
                 let wanted = [WantedVolume { level: "1".to_owned(), ..WantedVolume::default() }];
