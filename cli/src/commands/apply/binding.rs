@@ -122,11 +122,12 @@ impl Occupant {
             Step::Wait(_)
             | Step::AddPort(_)
             | Step::Protect(_)
-            | Step::Power(_)
-            | Step::ShutDown => {}
+            | Step::Service(_)
+            | Step::Power(_) => {}
             Step::Manage
             | Step::Adopt
             | Step::Raid(_)
+            | Step::Firmware(_)
             | Step::Provide
             | Step::Deploy(_)
             | Step::Rebuild(_)

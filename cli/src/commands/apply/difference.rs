@@ -9,9 +9,9 @@ use serde_json::Value;
 
 use super::comparison::Verdict;
 use super::fields::changed;
-use super::raid;
+use super::{firmware, raid};
 use crate::arguments::to_proto;
-use crate::files::manifests::{Machine, RaidWork, Usage};
+use crate::files::manifests::{FirmwareWork, Machine, RaidWork, Usage};
 use crate::output::json;
 
 const PROTECTION: [&str; 2] = ["spec.protected", "spec.protected_reason"];
@@ -59,15 +59,18 @@ pub(super) enum Step {
     Adopt,
     /// Replace its arrays or volumes.
     Raid(RaidWork),
+    /// Change the firmware of a free machine, in a cleaning.
+    Firmware(FirmwareWork),
+    /// Change the firmware of a deployed machine.
+    Service(FirmwareWork),
     Provide,
     Deploy(String),
     /// Replace the current deployment.
     Rebuild(String),
     /// Return it to the deployment that a failed rebuild has left running.
     Revert,
+    /// Switch it on, or shut it down.
     Power(bool),
-    /// Ask its system to shut down, and switch it off if that fails.
-    ShutDown,
 }
 
 impl fmt::Display for Step {
@@ -86,7 +89,8 @@ impl fmt::Display for Step {
                 write!(f, "DELETE ITS {}", kind.to_uppercase())?;
                 f.write_str(if work.levels.is_empty() { "" } else { ", and build spec.raid" })
             }
-            Self::ShutDown => f.write_str("switch it off"),
+            Self::Firmware(work) => work.fmt(f),
+            Self::Service(work) => write!(f, "{work}, WHICH RESTARTS ITS SYSTEM"),
             Self::Provide => f.write_str("clean and offer it"),
             Self::Deploy(what) => write!(f, "deploy {what}"),
             Self::Rebuild(what) => write!(f, "deploy {what} OVER WHAT RUNS ON IT"),
@@ -95,22 +99,31 @@ impl fmt::Display for Step {
     }
 }
 
-/// The remaining steps, in order. `ports` are the node's current MAC addresses.
+/// What `apply` has found out about a node, besides its record.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// Its MAC addresses.
+    pub(super) ports: Vec<String>,
+    pub(super) verdict: Verdict,
+    /// The part of the manifest's firmware that it lacks.
+    pub(super) firmware: FirmwareWork,
+}
+
+/// The remaining steps, in order.
 ///
 /// # Errors
 /// If the node is in a state that `apply` may not move it out of.
 pub(super) fn steps(
     machine: &Machine,
     node: Option<&Node>,
-    ports: &[String],
-    verdict: &Verdict,
+    findings: &Findings,
 ) -> Result<Vec<Step>, Conflict> {
     if matches!(machine.usage, Usage::LeftAlone(_)) {
         return Ok(Vec::new());
     }
     let Some(node) = node else {
         let mut steps = vec![Step::Create];
-        steps.extend(way(machine, &Node::default(), "enroll", verdict)?);
+        steps.extend(way(machine, &Node::default(), "enroll", findings)?);
         let is_protected = machine.spec.protected && gets_system(machine);
         steps.extend(is_protected.then(|| Step::Protect(PROTECTION.map(String::from).into())));
         return Ok(steps);
@@ -124,7 +137,7 @@ pub(super) fn steps(
         "" => &status.provision_state,
         target => target,
     };
-    let way = way(machine, node, state, verdict)?;
+    let way = way(machine, node, state, findings)?;
     let current = node.spec.clone().unwrap_or_default();
     let mut paths = changed(&wanted_spec(machine, node), &machine.named, &current);
     // A manifest from before a takeover, or before its reversal, must not undo that.
@@ -146,7 +159,7 @@ pub(super) fn steps(
     if !paths.is_empty() {
         steps.push(Step::Set(paths));
     }
-    let missing = machine.ports.iter().filter(|port| !ports.contains(port));
+    let missing = machine.ports.iter().filter(|port| !findings.ports.contains(port));
     steps.extend(missing.cloned().map(Step::AddPort));
     steps.extend(way);
     steps.extend((!protection.is_empty()).then_some(Step::Protect(protection)));
@@ -211,7 +224,7 @@ fn way(
     machine: &Machine,
     node: &Node,
     state: &str,
-    verdict: &Verdict,
+    Findings { verdict, firmware: pending, .. }: &Findings,
 ) -> Result<Vec<Step>, Conflict> {
     if machine.usage == Usage::InUse {
         return Ok(match state {
@@ -237,15 +250,13 @@ fn way(
         }
     }
     let raid = raid::pending(machine, node).cloned().map(Step::Raid);
-    // As in Metal3, a system gets the chance to shut down.
-    let power =
-        |on: bool| if on || machine.namespace.is_none() { Step::Power(on) } else { Step::ShutDown };
+    let flash = (!pending.is_empty()).then(|| Step::Firmware(pending.clone()));
     let mut steps: Vec<_> = match state {
-        "available" if raid.is_none() => Vec::new(),
+        "available" if raid.is_none() && flash.is_none() => Vec::new(),
         "enroll" | "verifying" | "adopt failed" | "inspect failed" | "clean failed"
         | "manageable" | "available" => {
             let manage = (state != "manageable").then_some(Step::Manage);
-            [manage, raid, Some(Step::Provide)].into_iter().flatten().collect()
+            [manage, raid, flash, Some(Step::Provide)].into_iter().flatten().collect()
         }
         "active" | "deploy failed" | "error" => {
             let held = status.deployment.unwrap_or_default();
@@ -272,14 +283,8 @@ fn way(
                 steps.insert(0, Step::Revert);
             }
             // After a failed deployment the disk may be half written, so the machine stays off.
-            // In Metal3, the claim of a host sets `online`, whatever its own manifest says.
-            let is_claimed = machine.namespace.is_some()
-                && machine.deployment.is_none()
-                && !status.allocation_id.is_empty();
-            let stays_on = (is_claimed || is_spared(machine, node)) && machine.is_on == Some(false);
-            if (is_rebuilt || state == "active") && !stays_on {
-                let is_on = is_rebuilt || status.power_state == i32::from(PowerState::On);
-                steps.extend(machine.is_on.filter(|wanted| *wanted != is_on).map(power));
+            if is_rebuilt || state == "active" {
+                steps.extend(with_system(machine, node, pending, is_rebuilt));
             }
             return Ok(steps);
         }
@@ -295,8 +300,30 @@ fn way(
     };
     steps.extend(deploy());
     // A deployment leaves the machine powered on.
-    steps.extend(machine.is_on.filter(|on| !on && image.is_some()).map(power));
+    steps.extend(machine.is_on.filter(|on| !on && image.is_some()).map(Step::Power));
     Ok(steps)
+}
+
+/// The steps for a machine that has its system. A rebuild leaves it on.
+fn with_system(
+    machine: &Machine,
+    node: &Node,
+    pending: &FirmwareWork,
+    is_rebuilt: bool,
+) -> Vec<Step> {
+    let status = node.status.clone().unwrap_or_default();
+    // In Metal3, the claim of a host sets `online`, whatever its own manifest says.
+    let is_claimed = machine.namespace.is_some()
+        && machine.deployment.is_none()
+        && !status.allocation_id.is_empty();
+    if (is_claimed || is_spared(machine, node)) && machine.is_on == Some(false) {
+        return Vec::new();
+    }
+    let is_on = is_rebuilt || status.power_state() == PowerState::On;
+    let power = machine.is_on.filter(|wanted| *wanted != is_on);
+    let work = firmware::allowed(&machine.firmware, pending, power == Some(true));
+    let service = (!work.is_empty()).then_some(Step::Service(work));
+    service.into_iter().chain(power.map(Step::Power)).collect()
 }
 
 /// Metal3 provisions no host that has `online: false`.
@@ -340,11 +367,26 @@ mod tests {
     use super::*;
     use crate::arguments::to_proto;
     use crate::commands::apply::fields::MASK;
-    use crate::files::manifests::deployment_id;
+    use crate::files::manifests::{HostFirmware, Servicing, deployment_id};
     use crate::output::from_json;
+
+    fn steps(
+        machine: &Machine,
+        node: Option<&Node>,
+        ports: &[String],
+        verdict: &Verdict,
+    ) -> Result<Vec<Step>, Conflict> {
+        let firmware = machine.firmware.work.clone();
+        super::steps(
+            machine,
+            node,
+            &Findings { ports: ports.to_vec(), verdict: verdict.clone(), firmware },
+        )
+    }
 
     fn machine() -> Machine {
         Machine {
+            firmware: HostFirmware::default(),
             has_stored_network: false,
             name: "m1".to_owned(),
             spec: NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() },
@@ -437,12 +479,28 @@ mod tests {
     }
 
     #[test]
+    fn changes_firmware_while_free_and_otherwise_by_the_policy() {
+        let mut machine = Machine { deployment: None, is_on: Some(true), ..machine() };
+        machine.firmware.work.settings.insert("Turbo".to_owned(), "Off".to_owned());
+        let free = ["take it under management", "set Turbo in its BIOS", "clean and offer it"];
+        assert_eq!(told(&machine, Some(&node("available", ""))), free);
+
+        let mut off = node("active", "");
+        off.status.as_mut().unwrap().power_state = PowerState::Off.into();
+        assert_eq!(told(&machine, Some(&off)), ["switch it on"]);
+        machine.firmware.for_settings = Servicing::AtPowerOn;
+        let service = "set Turbo in its BIOS, WHICH RESTARTS ITS SYSTEM";
+        assert_eq!(told(&machine, Some(&off)), [service, "switch it on"]);
+        assert!(told(&machine, Some(&node("active", ""))).is_empty());
+    }
+
+    #[test]
     fn offline_host_stays_on_while_a_claim_has_it() {
         let namespace = Some(String::new());
         let machine = Machine { namespace, deployment: None, is_on: Some(false), ..machine() };
         let of = |node: &Node| steps(&machine, Some(node), &machine.ports, &Verdict::None).unwrap();
         let mut active = node("active", "");
-        assert_eq!(of(&active), [Step::ShutDown]);
+        assert_eq!(of(&active), [Step::Power(false)]);
         active.status.as_mut().unwrap().allocation_id = "a".to_owned();
         assert_eq!(of(&active), []);
     }

@@ -8,9 +8,7 @@ use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::preview_changes_request::Change;
 use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::v1::preview_changes_response::Outcome;
-use bessemer_proto::v1::{
-    DeploymentSpec, NodeOrder, PowerTarget, PreviewChangesRequest, SetNodePowerRequest,
-};
+use bessemer_proto::v1::{DeploymentSpec, NodeOrder, PreviewChangesRequest};
 
 use tonic::Code;
 
@@ -157,20 +155,17 @@ impl Reconciler<'_> {
             Step::Set(it) => Some(Request::UpdateNode(work::update(machine, node.as_ref()?, it))),
             Step::AddPort(it) => Some(Request::CreatePort(work::new_port(&machine.name, it))),
             Step::Power(is_on) => {
-                let target = if *is_on { PowerTarget::On } else { PowerTarget::Off };
-                let request = SetNodePowerRequest {
-                    node: machine.name.clone(),
-                    target: target.into(),
-                    ..Default::default()
-                };
+                let request = work::power(&machine.name, 0, *is_on);
                 Some(Request::Order(NodeOrder::new(Action::Power(request), &[])))
             }
-            Step::ShutDown => {
-                let request = work::shutdown(&machine.name, 0, None);
-                Some(Request::Order(NodeOrder::new(Action::Power(request), &[])))
+            Step::Service(it) => {
+                let request = work::service(&machine.name, 0, it);
+                Some(Request::Order(NodeOrder::new(Action::Service(request), &[])))
             }
             // Only the first order can be tried, which then is the cleaning.
-            Step::Deploy(_) if steps.iter().any(|it| matches!(it, Step::Raid(_))) => {
+            Step::Deploy(_)
+                if steps.iter().any(|it| matches!(it, Step::Raid(_) | Step::Firmware(_))) =>
+            {
                 machine.request(&machine.name).map(Request::Deployment)
             }
             // An adoption writes no config drive.

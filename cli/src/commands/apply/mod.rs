@@ -8,8 +8,10 @@ mod comparison;
 mod difference;
 mod dry_run;
 mod fields;
+mod firmware;
 mod plan;
 mod raid;
+mod runbooks;
 mod work;
 
 use std::collections::BTreeMap;
@@ -35,8 +37,9 @@ use crate::session::Session;
 /// `apply`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Apply {
-    /// Manifests in YAML or JSON: BareMetalHost, Metal3Machine, Metal3MachineTemplate and their
-    /// Secrets, or Bessemer's kind Node. Repeatable; `-` reads standard input.
+    /// Manifests in YAML or JSON: Metal3's BareMetalHost, HostFirmwareSettings,
+    /// HostFirmwareComponents, HostUpdatePolicy, Metal3Machine, Metal3MachineTemplate and their
+    /// Secrets, or Bessemer's kinds Node and Runbook. Repeatable; `-` reads standard input.
     #[arg(short, long = "filename", value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     /// Show the plan, and change nothing.
@@ -86,6 +89,11 @@ struct Planned {
     deploys: bool,
     #[serde(skip)]
     builds_raid: bool,
+    #[serde(skip)]
+    changes_firmware: bool,
+    /// Whether a deployed machine is restarted for its firmware.
+    #[serde(skip)]
+    services: bool,
     /// The reason that nothing is done, though the node may differ from its manifest.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_alone: Option<&'static str>,
@@ -117,6 +125,8 @@ impl Planned {
             cleans: steps.contains(&Step::Provide),
             deploys: steps.iter().any(|step| matches!(step, Step::Deploy(_) | Step::Rebuild(_))),
             builds_raid: steps.iter().any(|step| matches!(step, Step::Raid(_))),
+            changes_firmware: steps.iter().any(|step| matches!(step, Step::Firmware(_))),
+            services: steps.iter().any(|step| matches!(step, Step::Service(_))),
             left_alone: match machine.usage {
                 Usage::Free => None,
                 Usage::InUse => steps.is_empty().then_some("in use"),
@@ -151,6 +161,12 @@ impl Apply {
             plan.push(applied.plan_of(claim, &wanted.machines).await?);
         }
         let count = plan.iter().filter(|planned| !planned.steps.is_empty()).count();
+        let mut runbooks = Vec::new();
+        for runbook in &wanted.runbooks {
+            let change = runbooks::Change::of(session, runbook).await?;
+            plan.push(change.planned(runbook));
+            runbooks.push(change);
+        }
         show(session.format, &plan, self.dry_run)?;
         if self.dry_run {
             let previews = orders.iter().map(|it| session.client.preview_order(it.1.clone()));
@@ -168,10 +184,6 @@ impl Apply {
             }
             return Ok(());
         }
-        // Machine-readable output lists the nodes even if nothing changes.
-        if count == 0 && session.format.is_prose() {
-            return applied.record_origins(&wanted).await;
-        }
         if count > self.max_nodes {
             let message =
                 format!("{count} machines would change, more than --max-nodes {}", self.max_nodes);
@@ -187,6 +199,13 @@ impl Apply {
             let names: Vec<_> =
                 plan.iter().filter(|it| it.destroys_data).map(|it| it.name.as_str()).collect();
             confirm::destruction(&names)?;
+        }
+        for (change, runbook) in runbooks.into_iter().zip(&wanted.runbooks) {
+            change.make(session).await.map_err(|failure| failure.about(runbook.name()))?;
+        }
+        // Machine-readable output lists the nodes even if nothing changes.
+        if count == 0 && session.format.is_prose() {
+            return applied.record_origins(&wanted).await;
         }
         let began = Instant::now();
         let mut outcomes = applied.machines(&wanted.machines, &plan).await;

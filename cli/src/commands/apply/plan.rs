@@ -6,17 +6,18 @@ use std::time::Duration;
 use bessemer_client::Error;
 use bessemer_proto::v1::PowerState;
 use bessemer_proto::v1::{
-    CompareSecretsRequest, GetNodeRequest, ListPortsRequest, Node, ValidateNodeRequest,
+    CompareSecretsRequest, GetNodeFirmwareRequest, GetNodeRequest, ListPortsRequest, Node,
+    NodeFirmware, ValidateNodeRequest,
 };
 use tonic::Code;
 
 use super::binding::{Occupant, check_origin, origin_in, origin_of_deployment};
 use super::comparison::{Verdict, judge};
-use super::difference::{self, Step};
+use super::difference::{self, Findings, Step};
 use super::fields::shares_secrets;
-use super::{Planned, raid};
+use super::{Planned, firmware, raid};
 use crate::failure::Failure;
-use crate::files::manifests::{Machine, Usage};
+use crate::files::manifests::{FirmwareWork, Machine, Usage};
 use crate::output::escaped;
 use crate::session::Session;
 
@@ -37,7 +38,7 @@ pub(super) struct Reconciler<'a> {
 pub(super) struct NodeDiff {
     pub(super) node: Option<Node>,
     pub(super) steps: Vec<Step>,
-    verdict: Verdict,
+    findings: Findings,
 }
 
 /// Maps `NotFound` to `None`.
@@ -56,7 +57,8 @@ impl Reconciler<'_> {
         name: &str,
         machine: &Machine,
     ) -> Result<(Vec<Step>, Planned), Failure> {
-        let NodeDiff { node, steps, verdict } = self.look(machine).await?;
+        let NodeDiff { node, steps, findings } = self.look(machine).await?;
+        let Findings { verdict, firmware, .. } = findings;
         let mut planned = Planned::new(name, machine, &steps);
         planned.occupant = node.as_ref().map(Occupant::of);
         let node = node.unwrap_or_default();
@@ -66,6 +68,15 @@ impl Reconciler<'_> {
             && difference::has_unadopted_system(&node, state);
         if raid::pending(machine, &node).is_some() && !planned.builds_raid {
             let note = format!("note: {name} gets its spec.raid only once it has no system");
+            eprintln!("{}", escaped(&note));
+        }
+        let is_planned = |it: &Step| matches!(it, Step::Firmware(work) | Step::Service(work) if *work == firmware);
+        if !firmware.is_empty() && !steps.iter().any(is_planned) {
+            let policy = if machine.usage == Usage::Free { ", or a HostUpdatePolicy" } else { "" };
+            let note = format!(
+                "note: {name} has a system, so `apply` does not restart it to {firmware}. Use a \
+                 runbook with `bessemer rollout`{policy}"
+            );
             eprintln!("{}", escaped(&note));
         }
         let is_on = node.status.as_ref().is_some_and(|it| it.power_state() == PowerState::On);
@@ -167,9 +178,27 @@ impl Reconciler<'_> {
                 }
             }
         }
-        let steps = difference::steps(machine, node.as_ref(), &ports, &verdict)
+        let firmware = self.pending_firmware(machine, node.as_ref()).await?;
+        let findings = Findings { ports, verdict, firmware };
+        let steps = difference::steps(machine, node.as_ref(), &findings)
             .map_err(|reason| Failure::refused(format!("node {} {reason}", machine.name)))?;
-        Ok(NodeDiff { node, steps, verdict })
+        Ok(NodeDiff { node, steps, findings })
+    }
+
+    async fn pending_firmware(
+        &self,
+        machine: &Machine,
+        node: Option<&Node>,
+    ) -> Result<FirmwareWork, Failure> {
+        let wanted = &machine.firmware.work;
+        if matches!(machine.usage, Usage::LeftAlone(_)) {
+            return Ok(FirmwareWork::default());
+        }
+        let Some(node) = node.filter(|_| !wanted.is_empty()) else { return Ok(wanted.clone()) };
+        let request = GetNodeFirmwareRequest { node: machine.name.clone() };
+        let reading: Option<NodeFirmware> =
+            found(self.session.client.get_node_firmware(request).await)?;
+        Ok(firmware::pending(wanted, node, &reading.unwrap_or_default()))
     }
 
     /// Removes the masks of secrets that differ from our copy, so that the plan sets them.

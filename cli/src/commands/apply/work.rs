@@ -1,13 +1,11 @@
 //! Executes a plan for all machines concurrently, and reads a node again after each step.
 
-use std::time::Duration;
-
 use bessemer_client::{Error, Goal, Refusal};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
-    CreateNodeRequest, CreatePortRequest, DeployNodeRequest, DeploymentSpec, GetNodeRequest,
-    GetOperationRequest, Node, NodeOrder, NodeSpec, NodeVerbRequest, PortSpec, PowerState,
-    PowerTarget, SetNodePowerRequest, UpdateNodeRequest,
+    CleanNodeRequest, CreateNodeRequest, CreatePortRequest, DeployNodeRequest, DeploymentSpec,
+    GetNodeRequest, Node, NodeOrder, NodeSpec, NodeVerbRequest, PortSpec, PowerState, PowerTarget,
+    ServiceNodeRequest, SetNodePowerRequest, UpdateNodeRequest,
 };
 use prost_types::FieldMask;
 use tonic::Code;
@@ -16,19 +14,16 @@ use uuid::Uuid;
 use super::binding::{ORIGIN_KEY, Occupant, origin_in, with_origin};
 use super::difference::{self, Step};
 use super::plan::{NodeDiff, Reconciler};
-use super::{Planned, raid};
+use super::{Planned, firmware, raid};
 use crate::arguments::WaitLimits;
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
 use crate::commands::node::order::send;
 use crate::commands::node::wait::{follow, request_warnings, with_warning_hints, with_warnings};
 use crate::failure::Failure;
-use crate::files::manifests::{Machine, Usage, Wanted, deployment_id};
+use crate::files::manifests::{FirmwareWork, Machine, Usage, Wanted, deployment_id};
 
 /// Retries of a step whose node has changed between the read and the request.
 const CONFLICTS_MAX: usize = 20;
-
-/// The time that Metal3 gives a system to shut down.
-const SHUTDOWN_SECONDS: u32 = 180;
 
 impl Reconciler<'_> {
     /// Reconciles all machines. `plan` is the plan that the user has seen.
@@ -76,10 +71,7 @@ impl Reconciler<'_> {
         let mut is_conflict = |it: &Refusal| it.code == Code::Aborted && conflicts.next().is_some();
         loop {
             let NodeDiff { node, steps, .. } = Box::pin(self.look(machine)).await?;
-            let has_asked = *last == Some(Step::ShutDown);
-            let forced =
-                |step| if has_asked && step == Step::ShutDown { Step::Power(false) } else { step };
-            let Some(step) = steps.into_iter().map(forced).next() else {
+            let Some(step) = steps.into_iter().next() else {
                 let gone = || Failure::failed(format!("node {} is gone", machine.name));
                 let node = node.ok_or_else(gone)?;
                 // A node that matches is this manifest's too.
@@ -104,33 +96,21 @@ impl Reconciler<'_> {
             {
                 warnings.extend(node.status.iter().flat_map(|it| it.order_warnings.clone()));
             }
-            let operation = operation_id(&node);
             let limits = WaitLimits { timeout: self.timeout, skips_digest: self.skips_digest };
             let ended = follow(self.session, node, &goal, limits, poll_interval(count), show);
-            let node = match ended.await {
-                Err(_) if step == Step::ShutDown && !self.is_replaced(operation).await => {
-                    *last = Some(step);
-                    continue;
-                }
-                ended => ended.map_err(|failure| with_warning_hints(failure, &warnings))?,
+            let node = ended.await.map_err(|failure| with_warning_hints(failure, &warnings))?;
+            let record = match &step {
+                Step::Raid(work) => Some(raid::record(work, &node)),
+                Step::Firmware(work) | Step::Service(work) => firmware::record(work, &node),
+                _ => None,
             };
-            if let Step::Raid(work) = &step {
-                let recorded = self.session.client.update_node(raid::record(work, &node)).await;
+            if let Some(request) = record {
+                let recorded = self.session.client.update_node(request).await;
                 recorded.map_err(|error| Failure::from(error).after_change())?;
             }
             occupant.get_or_insert_default().follow(&step, Occupant::of(&node));
             *last = Some(step);
         }
-    }
-
-    /// Whether another caller's order has replaced or followed this operation. A cluster without
-    /// operations cannot tell.
-    async fn is_replaced(&self, id: Option<String>) -> bool {
-        let Some(id) = id else { return false };
-        let mut request = GetOperationRequest::default();
-        request.operation = id;
-        let operation = self.session.client.get_operation(request).await;
-        operation.ok().is_none_or(|it| it.has_successor || it.state == "superseded")
     }
 
     /// Records the origin of manifest objects that need no other change.
@@ -245,43 +225,35 @@ impl Reconciler<'_> {
             Step::Manage => (client.manage_node(verb).await?, Goal::State("manageable")),
             Step::Adopt => (client.adopt_node(adoption(request)).await?, Goal::State("active")),
             Step::Power(on) => {
-                let (target, state) = match on {
-                    true => (PowerTarget::On, PowerState::On),
-                    false => (PowerTarget::Off, PowerState::Off),
-                };
-                let request = SetNodePowerRequest {
-                    node: name,
-                    version,
-                    target: target.into(),
-                    ..SetNodePowerRequest::default()
-                };
-                (client.set_node_power(request).await?, Goal::Power(state))
+                let state = if *on { PowerState::On } else { PowerState::Off };
+                (client.set_node_power(power(&name, version, *on)).await?, Goal::Power(state))
             }
-            Step::ShutDown => {
-                let request = shutdown(&name, version, self.timeout);
-                (client.set_node_power(request).await?, Goal::Power(PowerState::Off))
+            Step::Service(work) => {
+                (client.service_node(service(&name, version, work)).await?, Goal::State("active"))
             }
-            Step::Wait(_) | Step::Raid(_) | Step::Provide | Step::Deploy(_) | Step::Rebuild(_) => {
-                (node, Goal::Rest)
-            }
+            Step::Wait(_)
+            | Step::Raid(_)
+            | Step::Firmware(_)
+            | Step::Provide
+            | Step::Deploy(_)
+            | Step::Rebuild(_) => (node, Goal::Rest),
         })
     }
 }
 
-fn operation_id(node: &Node) -> Option<String> {
-    Some(node.status.as_ref()?.operation.as_ref()?.id.clone())
-}
-
-/// A shutdown that ends within the `timeout` of a step.
-pub(super) fn shutdown(node: &str, version: u64, timeout: Option<Duration>) -> SetNodePowerRequest {
-    let seconds = timeout.and_then(|it| u32::try_from(it.as_secs()).ok());
+pub(super) fn power(node: &str, version: u64, is_on: bool) -> SetNodePowerRequest {
+    let target = if is_on { PowerTarget::On } else { PowerTarget::ShutDown };
     SetNodePowerRequest {
         node: node.to_owned(),
         version,
-        target: PowerTarget::SoftOff.into(),
-        limit_seconds: seconds.unwrap_or(SHUTDOWN_SECONDS).clamp(1, SHUTDOWN_SECONDS),
-        ..SetNodePowerRequest::default()
+        target: target.into(),
+        ..Default::default()
     }
+}
+
+pub(super) fn service(node: &str, version: u64, work: &FirmwareWork) -> ServiceNodeRequest {
+    let service_steps = firmware::steps(work);
+    ServiceNodeRequest { node: node.to_owned(), version, service_steps, ..Default::default() }
 }
 
 pub(super) fn creation(machine: &Machine) -> CreateNodeRequest {
@@ -324,6 +296,8 @@ fn check_step(
     let name = &machine.name;
     let is_unannounced = match step {
         Step::Raid(_) => !planned.builds_raid,
+        Step::Firmware(_) => !planned.changes_firmware,
+        Step::Service(_) => !planned.services,
         Step::Provide => !planned.cleans,
         Step::Deploy(_) => !planned.deploys,
         Step::Rebuild(_) => !planned.is_rebuild,
@@ -382,6 +356,13 @@ fn destructive_order(
             Action::Provide(NodeVerbRequest { command_id, node, version })
         }
         Step::Raid(work) => Action::Clean(raid::cleaning(work, request)),
+        Step::Firmware(work) => Action::Clean(CleanNodeRequest {
+            command_id: request.command_id,
+            node: request.node,
+            version: request.version,
+            plugin_steps: firmware::steps(work),
+            ..CleanNodeRequest::default()
+        }),
         Step::Provide => Action::ProvideAndDeploy(request),
         Step::Deploy(_) => Action::Deploy(request),
         Step::Rebuild(_) => return Some(rebuild_order(machine, request)),

@@ -62,8 +62,12 @@ pub(super) fn texts<'de, D: Deserializer<'de>>(
 impl Manifest {
     /// `KIND/NAMESPACE`. Two manifests of one name describe one object only if this is the same.
     pub(super) fn origin(&self) -> String {
-        let namespace = if self.namespace.is_empty() { "default" } else { &self.namespace };
-        format!("{}/{namespace}", self.kind)
+        format!("{}/{}", self.kind, self.key().0)
+    }
+
+    /// The namespace and the name.
+    pub(super) fn key(&self) -> (&str, &str) {
+        (if self.namespace.is_empty() { "default" } else { &self.namespace }, &self.name)
     }
 
     fn read(place: String, body: Value, legacy_body: Value) -> Result<Self, Failure> {
@@ -117,10 +121,7 @@ fn remove_nulls(value: &mut Value) {
 /// Metal3's hosts may be a misspelling, or ask for work on a machine.
 fn is_unrelated(body: &Value) -> bool {
     let kind = body["kind"].as_str().unwrap_or_default();
-    let is_known =
-        ["", "Node", "Secret", "BareMetalHost", "Metal3Machine", "Metal3MachineTemplate"]
-            .contains(&kind)
-            || kind.ends_with("List");
+    let is_known = kind.is_empty() || super::KINDS.contains(&kind) || kind.ends_with("List");
     !is_known
         && body["apiVersion"].as_str().map_or(kind == "Kustomization", |version| {
             !version.starts_with("metal3.io/") && !version.contains("bessemer")

@@ -1,18 +1,35 @@
 //! Manifests, ours and Metal3's: the machines and claims that they describe.
 
 pub(crate) mod deployment_id;
+mod host_firmware;
 mod legacy;
 pub(crate) mod manifest;
 pub(crate) mod metal3;
 mod native;
+mod runbook;
 mod secrets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_proto::v1::{DeploymentSpec, NodeSpec};
 
+pub(crate) use self::host_firmware::{FirmwareUpdate, FirmwareWork, HostFirmware, Servicing};
 use self::manifest::Manifest;
+pub(crate) use self::runbook::Runbook;
 use crate::failure::Failure;
+
+/// The kinds that `apply` takes.
+const KINDS: [&str; 9] = [
+    "Node",
+    "Runbook",
+    "BareMetalHost",
+    "HostFirmwareSettings",
+    "HostFirmwareComponents",
+    "HostUpdatePolicy",
+    "Metal3Machine",
+    "Metal3MachineTemplate",
+    "Secret",
+];
 
 /// The desired state of a machine.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -45,6 +62,7 @@ pub(crate) struct Machine {
     pub(crate) origin: String,
     /// The RAID that a cleaning builds while the machine is free.
     pub(crate) raid: Option<RaidWork>,
+    pub(crate) firmware: HostFirmware,
     /// Notes on the manifest's fields that `apply` ignores.
     pub(crate) notes: Vec<String>,
 }
@@ -151,6 +169,7 @@ pub(crate) struct Claim {
 pub(crate) struct Wanted {
     pub(crate) machines: Vec<Machine>,
     pub(crate) claims: Vec<Claim>,
+    pub(crate) runbooks: Vec<Runbook>,
 }
 
 impl Wanted {
@@ -160,6 +179,12 @@ impl Wanted {
         for manifest in manifests {
             match manifest.kind.as_str() {
                 "Secret" => {}
+                kind if metal3::firmware::KINDS.contains(&kind) => {}
+                "Runbook" => wanted.runbooks.push(Runbook::read(manifest)?),
+                "DataImage" => {
+                    return Err(manifest
+                        .refused("is not supported; insert its image with `bessemer node media`"));
+                }
                 "Node" => wanted.machines.push(native::machine(manifest)?),
                 "BareMetalHost" => wanted.machines.push(metal3::host(manifest, &secrets)?),
                 "Metal3Machine" => wanted.claims.push(metal3::machine(manifest, &secrets)?),
@@ -167,16 +192,16 @@ impl Wanted {
                     wanted.claims.push(metal3::template(manifest, &secrets)?)
                 }
                 other => {
-                    let known = "Node, BareMetalHost, Metal3Machine, Metal3MachineTemplate, Secret";
+                    let known = KINDS.join(", ");
                     return Err(manifest.refused(&format!("kind `{other}` is not one of: {known}")));
                 }
             }
         }
         let names = wanted.machines.iter().map(|it| &it.name);
+        let names = names.chain(wanted.claims.iter().map(|it| &it.name)).map(|it| (false, &**it));
+        let mut names = names.chain(wanted.runbooks.iter().map(|it| (true, it.name())));
         let mut seen = BTreeSet::new();
-        if let Some(twice) =
-            names.chain(wanted.claims.iter().map(|it| &it.name)).find(|name| !seen.insert(*name))
-        {
+        if let Some((_, twice)) = names.find(|name| !seen.insert(*name)) {
             return Err(Failure::refused(format!("`{twice}` is defined twice")));
         }
         let mut owners = BTreeMap::new();
@@ -192,7 +217,36 @@ impl Wanted {
                 }
             }
         }
+        wanted.add_firmware(manifests)?;
         legacy::add_deployments(&mut wanted, manifests);
         Ok(wanted)
+    }
+
+    fn add_firmware(&mut self, manifests: &[Manifest]) -> Result<(), Failure> {
+        let hosts = manifests.iter().filter(|it| it.kind == "BareMetalHost");
+        let hosts: BTreeMap<_, _> = hosts.map(|it| (it.key(), it)).collect();
+        let mut firmware = BTreeMap::<_, HostFirmware>::new();
+        let mut seen = BTreeSet::new();
+        for manifest in manifests.iter().filter(|it| metal3::firmware::KINDS.contains(&&*it.kind)) {
+            if !seen.insert((&manifest.kind, manifest.key())) {
+                return Err(manifest.refused("is defined twice"));
+            }
+            let host = hosts.get(&manifest.key()).copied();
+            let mut stray = HostFirmware::default();
+            let own = match host {
+                Some(host) => firmware.entry(&host.name).or_default(),
+                None => &mut stray,
+            };
+            metal3::firmware::add(manifest, host, own)?;
+            if !stray.work.is_empty() {
+                return Err(manifest.refused(
+                    "no BareMetalHost of its name and namespace is in the input; add that with -f",
+                ));
+            }
+        }
+        for machine in &mut self.machines {
+            machine.firmware = firmware.remove(&machine.name).unwrap_or_default();
+        }
+        Ok(())
     }
 }

@@ -90,7 +90,7 @@ pub(super) const FIELDS: &[Field] = &[
     used("description", "`description`"),
     used("disablePowerOff", "`disable_power_off`"),
     used("externallyProvisioned", "the host is adopted"),
-    ignored("firmware", "Metal3 has dropped it too; run the step `bios.apply_configuration`"),
+    ignored("firmware", "Metal3 has dropped it too; use a `HostFirmwareSettings`"),
     used(
         "hardwareProfile",
         "without `rootDeviceHints`, `properties.root_device` for `dell`, `dell-raid`, `libvirt` and \
@@ -106,7 +106,7 @@ pub(super) const FIELDS: &[Field] = &[
     used(
         "online",
         "the power of a deployed host. `false` asks its system to shut down, and cuts the power \
-         after three minutes, unless a `Metal3Machine` has the host. As in Metal3, it also holds \
+         after `shutdown_seconds`, unless a `Metal3Machine` has the host. As in Metal3, it also holds \
          back `image`",
     ),
     used("preprovisioningNetworkDataName", "`network_data`"),

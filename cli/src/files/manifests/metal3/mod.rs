@@ -3,6 +3,7 @@
 
 mod address;
 mod fields;
+pub(super) mod firmware;
 mod raid;
 
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ use self::address::Bmc;
 use self::raid::Raid;
 use super::manifest::Manifest;
 use super::secrets::Secrets;
-use super::{Claim, Machine, Usage};
+use super::{Claim, HostFirmware, Machine, Usage};
 use crate::arguments::to_struct;
 use crate::failure::Failure;
 use crate::files::input::yaml;
@@ -256,6 +257,7 @@ fn managed_host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Failu
         verifies_certificate: spec.bmc.disable_certificate_verification == Some(false),
         usage: if is_in_use { Usage::InUse } else { Usage::Free },
         raid,
+        firmware: HostFirmware::default(),
         notes,
     })
 }
