@@ -35,6 +35,8 @@ class Idrac(Model):
     manager_id = "iDRAC.Embedded.1"
     manager_reset_types = ("GracefulRestart",)
     keeps_tasks_across_restart = True
+    # Its POST includes the jobs.
+    boot_seconds = 45
     components = {
         Kind.BIOS: Component("BIOS", "1.13.2", "1.15.2", ("BIOS.Setup.1-1",)),
         Kind.BMC: Component(

@@ -13,8 +13,6 @@ from .model import Model
 from .scenarios import Scenario
 from .trial import Trial
 
-# Well above the longest POST, which includes an iDRAC's write during a takeover.
-BOOT_SECONDS = 60
 # Each look at the rollouts starts an unoptimised program.
 POLL_SECONDS = 0.5
 # The limits for reaching the moment of a kill, and for the end of the rollouts.
@@ -48,7 +46,7 @@ class Fleet(Cluster):
             self.cli("runbook", "create", trial.runbook, "--steps", json.dumps(trial.steps(self._mirror)))
             for name, model in trial.machines.items():
                 info = {"redfish_address": model.url, "redfish_username": USER, "redfish_password": PASSWORD}
-                limits = {"boot_seconds": BOOT_SECONDS, "bmc_apply_timeout": 30, **trial.scenario.driver_info}
+                limits = {"boot_seconds": model.boot_seconds, "bmc_apply_timeout": 30, **trial.scenario.driver_info}
                 options = [f"--driver-info={key}={value}" for key, value in {**info, **limits}.items()]
                 options += [f"--trait={trial.runbook}", f"--extra=rack={trial.name}", "--automated-clean=false"]
                 self.cli("node", "create", f"--name={name}", "--driver=redfish", *options)

@@ -49,6 +49,8 @@ class Model(Machine, Bmc[Host], ABC):
     manager_reset_types: ClassVar[tuple[str, ...]] = ("GracefulRestart", "ForceRestart")
     # Whether the types of reset are only in an ActionInfo resource.
     has_action_info: ClassVar[bool] = False
+    # For driver_info. It exceeds a POST, and a turn lasts that much longer if the BMC cannot show a running system.
+    boot_seconds: ClassVar[int] = 12
 
     def __init__(self, owner: ExitStack, mirror: Mirror, number: int) -> None:
         """`number` is unique, and decides everything that differs between machines of one model."""

@@ -24,7 +24,7 @@ RESOLUTIONS = {
 
 class Gb200(Bmcweb):
     name = "GB200"
-    system_id, manager_id, chassis_id = "System_0", "BMC_0", "Chassis_0"
+    system_id, manager_id, chassis_id = "System_0", "BMC_0", "BMC_0"
     # The versions of each component are ordered as text.
     components = {
         Kind.BMC: Component("FW_BMC_0", "GB200Nvl-24.12-8", "GB200Nvl-25.06-2", ("FW_BMC_0",)),
@@ -59,7 +59,7 @@ class Gb200(Bmcweb):
             MANAGERS: collection(self.manager_path, HGX_MANAGER),
             self.manager_path: manager(self.part(Kind.BMC).version, "FW_BMC_0"),
             HGX_MANAGER: manager(self.components[Kind.BMC].old, "HGX_FW_BMC_0"),
-            CHASSIS: collection(BMC_CHASSIS, self.chassis_path, HGX_CHASSIS),
+            CHASSIS: collection(BMC_CHASSIS, HGX_CHASSIS),
             BMC_CHASSIS: {"Actions": {"Oem": {"#NvidiaChassis.AuxPowerReset": aux_reset}}},
             AUX_RESET_INFO: {"Parameters": [{"Name": "ResetType", "AllowableValues": AUX_RESET_TYPES}]},
             HGX_CHASSIS: {},
