@@ -60,10 +60,11 @@ def row(entry: str) -> list[str]:
 
 
 def values(kind: str) -> str:
-    if match := re.fullmatch(r"Number\((.*), (.*)\)", kind):
-        low, high = match.groups()
+    if match := re.fullmatch(r"Number(OrOff)?\((.*), (.*)\)", kind):
+        takes_off, low, high = match.groups()
         high = re.sub(r"1 << (\d+)", lambda shift: str(1 << int(shift[1])), high)
-        return f"{int(low)} or more" if high == "u32::MAX" else f"{int(low)} to {int(high)}"
+        numbers = f"{int(low)} or more" if high == "u32::MAX" else f"{int(low)} to {int(high)}"
+        return f"{numbers}, or `off`" if takes_off else numbers
     if kind not in KINDS:
         raise SystemExit(f"setting kind {kind} is unknown; add it to scripts/reference/settings.py")
     return KINDS[kind]

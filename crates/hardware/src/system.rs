@@ -44,6 +44,8 @@ pub enum BootPhase {
     Loader,
     /// An operating system runs.
     System,
+    /// A stage of the vendor's own, which an iDRAC shows for most of a boot.
+    Unnamed,
 }
 
 /// A BMC's report of its boot modes.

@@ -197,6 +197,7 @@ impl<'a> FirmwareValues<'a> {
         let component = |(name, version): (&str, &str)| FirmwareComponent {
             name: name.to_owned(),
             version: version.to_owned(),
+            is_bmc: self.is_of_bmc(name),
             ..FirmwareComponent::default()
         };
         let settings = merged(&self.own.settings, &self.shared.settings);

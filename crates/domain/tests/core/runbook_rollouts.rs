@@ -311,3 +311,21 @@ pub(crate) fn scenario() -> World {
     assert_eq!(picture(&world, &nodes), "dfdss");
     world
 }
+
+/// Readings that become stale, are confirmed, and give a node its turn.
+pub(crate) fn readings_scenario() -> World {
+    let (mut world, nodes) = models(&["a"]);
+    world.record(vec![MachineFact::BootTime(200)]);
+    deploy(&mut world, nodes[0]);
+    power(&mut world, PowerTarget::ShutDown);
+    order(&mut world, nodes[0], ProvisionVerb::Undeploy);
+    sync(&mut world, nodes[0], reading("1.0", &json!({})));
+    create(&mut world, spec(1, 1, 0), &[update("bios", Some("1.0"))], &nodes).unwrap();
+    let mut changed = reading("0.9", &json!({}));
+    changed.components[0].slots.push("BIOS.Setup.1-1".to_owned());
+    changed.components[0].former_names.push("Installed-159-0.9".to_owned());
+    sync(&mut world, nodes[0], changed);
+    flash(&mut world, nodes[0], Flash::Verified, "1.0");
+    assert_eq!(picture(&world, &nodes), "d");
+    world
+}

@@ -41,7 +41,7 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 54] = [
+pub(crate) const SCENARIOS: [Scenario; 55] = [
     ("declared_systems", crate::orders::declared_systems::scenario),
     ("left_systems", crate::orders::left_systems::scenario),
     ("resealed_requests", crate::orders::config_drives::scenario),
@@ -96,6 +96,7 @@ pub(crate) const SCENARIOS: [Scenario; 54] = [
     ("reported_boot", crate::extended_deployments::reported_boot),
     ("started_by_kexec", crate::kexec::started_by_kexec),
     ("extended_deployments", crate::extended_deployments::scenario),
+    ("firmware_readings", crate::runbook_rollouts::readings_scenario),
 ];
 
 fn conductor(name: &str) -> ConductorId {

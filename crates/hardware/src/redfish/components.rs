@@ -38,10 +38,12 @@ pub(super) async fn read(
     let active = manager.map(|it| it.label("/Links/ActiveSoftwareImage/@odata.id"));
     let active = active.filter(|path| entries.iter().any(|it| same_path(&it.path, path)));
     let former: Vec<_> = entries.iter().map(|it| marked(&it.label("/Name"), it)).collect();
+    // NVIDIA's variant of OpenBMC numbers its devices, and keeps those numbers.
+    let is_nvidia = ids.iter().any(|id| id.starts_with("FW_") || id.starts_with("HGX_"));
     let named = entries.iter().zip(&former).map(|(entry, name)| {
         let is_unique = !name.is_empty() && former.iter().filter(|it| *it == name).count() == 1;
         let former_name = if is_unique { name.clone() } else { entry.id() };
-        let component = component(entry, active.as_deref());
+        let component = component(entry, active.as_deref(), is_nvidia);
         let is_other =
             former_name != component.name && Some(&former_name) != component.slot.as_ref();
         Component { former_name: is_other.then_some(former_name), ..component }
@@ -49,10 +51,10 @@ pub(super) async fn read(
     Ok(named.collect())
 }
 
-fn component(entry: &Resource, active: Option<&str>) -> Component {
+fn component(entry: &Resource, active: Option<&str>, is_nvidia: bool) -> Component {
     let (id, version) = (entry.id(), entry.label("/Version"));
     let (kind, is_id_a_number) = kind(entry);
-    let slot = match slot_in_id(&id) {
+    let slot = match slot_in_id(&id).or_else(|| openbmc_device(entry, &id).filter(|_| !is_nvidia)) {
         Some(slot) => Some(slot.to_owned()),
         None if is_opaque(&id) || is_id_a_number => {
             Some(entry.label("/Oem/Hpe/DeviceContext")).filter(|it| !NO_SLOTS.contains(&&**it))
@@ -67,6 +69,7 @@ fn component(entry: &Resource, active: Option<&str>) -> Component {
     let is_active = active.map(|path| same_path(path, &entry.path));
     let role = match is_active {
         Some(true) => Role::Bmc,
+        _ if entry.label("/Description") == "Host image" => Role::Bios,
         Some(false) | None => Role::named(&format!("{name} {id}")),
     };
     // OpenBMC describes the image that it runs and its backup alike.
@@ -101,6 +104,15 @@ fn kind(entry: &Resource) -> (String, bool) {
     }
     // Dell lists more numbers of the release after commas.
     (words.join(" ").split(',').next().unwrap_or_default().to_owned(), false)
+}
+
+/// OpenBMC's id is the device's name and a random number, which changes with each image and each
+/// restart.
+fn openbmc_device<'a>(entry: &Resource, id: &'a str) -> Option<&'a str> {
+    let (device, number) = id.rsplit_once('_')?;
+    let is_openbmc = entry.label("/Name") == "Software Inventory"
+        && entry.label("/Description").ends_with(" image");
+    (is_openbmc && number.parse::<u16>().is_ok() && !is_opaque(id)).then_some(device)
 }
 
 fn is_generic(name: &str) -> bool {

@@ -188,7 +188,7 @@ pub(super) fn identity(system: &Resource) -> SystemInfo {
 /// iLO 5 and XCC have no standard boot progress, and iLO 7 leaves it at `None`.
 fn phase(system: &Resource) -> Option<BootPhase> {
     let states = ["/BootProgress/LastState", "/Oem/Hpe/PostState", "/Oem/Lenovo/SystemStatus"];
-    states.iter().find_map(|pointer| match system.label(pointer).as_str() {
+    let named = states.iter().find_map(|pointer| match system.label(pointer).as_str() {
         "OSRunning" | "OSBooted" => Some(BootPhase::System),
         "SystemHardwareInitializationComplete"
         | "OSBootStarted"
@@ -200,5 +200,6 @@ fn phase(system: &Resource) -> Option<BootPhase> {
         }
         state if state.ends_with("Started") || state.ends_with("UEFI") => Some(BootPhase::Firmware),
         _ => None,
-    })
+    });
+    named.or_else(|| (system.label(states[0]) == "OEM").then_some(BootPhase::Unnamed))
 }

@@ -116,6 +116,13 @@ pub(super) async fn fetch(
         Some(_) | None => return Ok(Update::NeedsUpload(0)),
     };
     let subject = Subject::read(machine, component).await?;
+    // Only an upload can name a card, and can tell the BMC to keep the settings.
+    if subject.profile.update_dialect == UpdateDialect::Supermicro
+        && !subject.is_spare()
+        && upload.as_ref().is_some_and(|(_, is_multipart)| *is_multipart)
+    {
+        return Ok(Update::NeedsUpload(0));
+    }
     let mut body = json!({"ImageURI": image_uri(&action, url)});
     if action.requires("TransferProtocol") || !action.allowed("TransferProtocol").is_empty() {
         body["TransferProtocol"] = protocol.into();

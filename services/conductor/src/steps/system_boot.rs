@@ -80,7 +80,11 @@ pub(super) async fn wait(
                 }
             }
             None if began.elapsed() >= blind()? => return Ok(Boot::Assumed),
-            None => was_booting = true,
+            // Some BMC may stay at such a stage, so that is no failure.
+            Some(BootPhase::Unnamed) if began.elapsed() >= likely_time(context, job)? => {
+                return Ok(Boot::Assumed);
+            }
+            Some(BootPhase::Unnamed) | None => was_booting = true,
         }
         sleep((began.elapsed() / 10).clamp(POLL_INTERVALS.0, POLL_INTERVALS.1)).await;
     }
@@ -91,7 +95,7 @@ pub(super) async fn finish_own(context: &Context, job: &Job) -> Result<(), Failu
     if read(context, job, |state, node| state.has_restarted(node.id))? {
         let bmc = bmc(context, job)?;
         let status = job.retry(|| bmc.boot_status()).await?;
-        if status.is_on && status.phase == Some(BootPhase::Firmware) {
+        if status.is_on && matches!(status.phase, Some(BootPhase::Firmware | BootPhase::Unnamed)) {
             wait(context, job, || Ok(Duration::ZERO)).await?;
         }
     }

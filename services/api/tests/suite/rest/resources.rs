@@ -245,7 +245,7 @@ async fn deploy_templates_and_runbooks_are_made_listed_patched_and_deleted() {
     assert_eq!(token, Some(Kind::StringValue("t".into())));
     let unordered = json!({"name": "CUSTOM_A", "steps": [step("priority")]});
     let refused = ironic.post("/v1/runbooks", unordered).await.expect(400);
-    assert!(refused.message().contains("lacks `order`"), "{}", refused.message());
+    assert!(refused.message().contains("steps[0].order is required"), "{}", refused.message());
     ironic.get_in("1.54", "/v1/deploy_templates").await.expect(404);
 }
 

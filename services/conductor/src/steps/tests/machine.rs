@@ -153,7 +153,10 @@ impl Machine {
 
     /// Ends a shutdown.
     pub(super) fn halt(&self) {
-        self.lock().state.running.take_if(|it| it == "Disk");
+        {
+            let state = &mut self.lock().state;
+            state.is_on &= state.running.take_if(|it| it == "Disk").is_none();
+        }
         self.power_off();
     }
 

@@ -128,13 +128,14 @@ pub(super) const ROWS: &[Row] = &[
         arrange: |bmc| {
             add_chassis(bmc);
             let controllers = json!([{"FirmwarePackageVersion": "4.5"}]);
-            let adapter = json!({"SerialNumber": "MY42", "Controllers": controllers});
+            let adapter =
+                json!({"Model": "BCM57414", "SerialNumber": "MY42", "Controllers": controllers});
             bmc.collect(CHASSIS, "NetworkAdapters", &[("DE080000", adapter)]);
         },
         calls: &[Call::Firmware],
         is_right: |_, outcome| {
             shows(outcome, r#"former_name: Some("nic:MY42")"#)
-                && !shows(outcome, r#" name: "nic:DE080000""#)
+                && shows(outcome, r#" name: "nic:BCM57414""#)
         },
     },
     Row {
