@@ -31,7 +31,8 @@ pub fn to_proto(
         at: Some(time::to_proto(at)),
         revision: revision.0,
         read_at: Some(time::to_proto(values.map_or(at, |it| it.read_at))),
-        stale: values.is_some_and(|it| it.is_stale),
+        // The state has no values for a report about a replaced machine, or from an early release.
+        stale: values.is_none_or(|it| it.is_stale),
     }
 }
 

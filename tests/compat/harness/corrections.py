@@ -69,6 +69,7 @@ CHANGED_DEFAULTS = {
     "backup.compress": ("false", "true"),
     "damp_flapping_bmcs": ("false", "true"),
     "allocations.exclude_critical_health": ("false", "true"),
+    "firmware.read_interval_minutes": ("off", "1440"),
 }
 
 

@@ -4,7 +4,9 @@
 //! records in `extra` which URL it has flashed to each component.
 
 use bessemer_domain::model::baseline::typed_like;
-use bessemer_proto::v1::{Node, NodeFirmware, NodeSpec, RequestedStep, UpdateNodeRequest};
+use bessemer_proto::v1::{
+    Node, NodeFirmware, NodeSpec, RequestedStep, StepState, UpdateNodeRequest,
+};
 use prost_types::FieldMask;
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
@@ -41,12 +43,12 @@ pub(super) fn allowed(
     work
 }
 
-/// The steps are Metal3's, in its order.
+/// The images come first, because a new BIOS may bring settings that the old one lacks.
 pub(super) fn steps(work: &FirmwareWork) -> Vec<RequestedStep> {
     let settings = work.settings.iter().map(|(name, value)| json!({"name": name, "value": value}));
     let lists = [
-        ("bios.apply_configuration", settings.collect::<Vec<_>>()),
         ("firmware.update", work.updates.iter().map(|it| json!(it)).collect()),
+        ("bios.apply_configuration", settings.collect::<Vec<_>>()),
     ];
     let step = |(name, list): (&str, Vec<Value>)| RequestedStep {
         step: name.to_owned(),
@@ -56,12 +58,14 @@ pub(super) fn steps(work: &FirmwareWork) -> Vec<RequestedStep> {
     lists.into_iter().filter(|it| !it.1.is_empty()).map(step).collect()
 }
 
-/// `None` if the work has no image.
+/// `None` unless the node's plan has flashed the work's images. A later step may have failed.
 pub(super) fn record(work: &FirmwareWork, node: &Node) -> Option<UpdateNodeRequest> {
     let mut flashed = flashed(node);
     flashed.extend(work.updates.iter().map(|it| (it.component.clone(), digest(it))));
     let extra = to_struct(&Map::from_iter([(KEY.to_owned(), flashed.into())]));
-    (!work.updates.is_empty()).then(|| UpdateNodeRequest {
+    let mut steps = node.status.iter().flat_map(|it| &it.plan).flat_map(|it| &it.steps);
+    let is_flashed = steps.any(|it| it.interface == "firmware" && it.state() == StepState::Done);
+    is_flashed.then(|| UpdateNodeRequest {
         node: node.metadata.as_ref().map(|it| it.id.clone()).unwrap_or_default(),
         spec: Some(NodeSpec { extra: Some(extra), ..NodeSpec::default() }),
         update_mask: Some(FieldMask { paths: vec![format!("spec.extra.{KEY}")] }),
@@ -95,7 +99,11 @@ mod tests {
     fn only_what_differs_is_left() {
         let mut reading: NodeFirmware =
             from_json(json!({"bios": {"Cores": 4, "Turbo": "On"}})).unwrap();
-        let spec = record(&work("http://a/1"), &Node::default()).unwrap().spec;
+        assert_eq!(record(&work("http://a/1"), &Node::default()), None);
+        let steps =
+            json!([{"interface": "firmware", "name": "update", "state": "STEP_STATE_DONE"}]);
+        let flashed = from_json(json!({"status": {"plan": {"steps": steps}}})).unwrap();
+        let spec = record(&work("http://a/1"), &flashed).unwrap().spec;
         let node = Node { spec, ..Node::default() };
         let left = |url, reading: &NodeFirmware| pending(&work(url), &node, reading).to_string();
         assert_eq!(left("http://a/1", &reading), "set Turbo in its BIOS");

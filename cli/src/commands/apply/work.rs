@@ -98,18 +98,34 @@ impl Reconciler<'_> {
             }
             let limits = WaitLimits { timeout: self.timeout, skips_digest: self.skips_digest };
             let ended = follow(self.session, node, &goal, limits, poll_interval(count), show);
-            let node = ended.await.map_err(|failure| with_warning_hints(failure, &warnings))?;
-            let record = match &step {
-                Step::Raid(work) => Some(raid::record(work, &node)),
-                Step::Firmware(work) | Step::Service(work) => firmware::record(work, &node),
-                _ => None,
-            };
-            if let Some(request) = record {
-                let recorded = self.session.client.update_node(request).await;
-                recorded.map_err(|error| Failure::from(error).after_change())?;
-            }
+            let ended = ended.await.map_err(|failure| with_warning_hints(failure, &warnings));
+            let recorded = Box::pin(self.record_work(machine, &step, ended.as_ref().ok())).await;
+            let node = ended?;
+            recorded.map_err(|error| Failure::from(error).after_change())?;
             occupant.get_or_insert_default().follow(&step, Occupant::of(&node));
             *last = Some(step);
+        }
+    }
+
+    /// Records what the node itself does not show of a step. `done` is the node after a success.
+    async fn record_work(
+        &self,
+        machine: &Machine,
+        step: &Step,
+        done: Option<&Node>,
+    ) -> Result<(), Error> {
+        let client = &self.session.client;
+        let request = match (step, done) {
+            (Step::Raid(work), Some(node)) => Some(raid::record(work, node)),
+            (Step::Firmware(work) | Step::Service(work), _) => {
+                let request = GetNodeRequest { node: machine.name.clone(), ..Default::default() };
+                firmware::record(work, &client.get_node(request).await?)
+            }
+            _ => None,
+        };
+        match request {
+            Some(request) => client.update_node(request).await.map(drop),
+            None => Ok(()),
         }
     }
 

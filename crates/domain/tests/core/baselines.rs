@@ -96,6 +96,7 @@ fn drift_compares_only_the_named_values() {
         (vec![update("bmc", Some("2.18"))], Equal),
         (vec![update("bios", Some("0.9"))], Different),
         (vec![update("bios", Some("1.0.1"))], Different),
+        (vec![update("bios", Some("0.9")), update("bios", Some("1.0"))], Equal),
         (vec![update("bios", None)], Unknown),
         (vec![update("cpld", Some("1"))], Unknown),
         (vec![update("cpld", Some("1")), setting("Turbo", json!("Off"))], Different),

@@ -10,7 +10,7 @@ use bessemer_runtime::chain;
 use super::boot_settings::{self, Booting};
 use super::context::{Context, bmc, read};
 use super::job::{AttemptError, Failure, Job};
-use super::{checkpoint, deadline, next_boot, read_back};
+use super::{checkpoint, deadline, next_boot, read_back, system_boot};
 use crate::bmc::gate::Medium;
 use crate::bmc::identity::BmcError;
 use crate::bmc::stop::{self, Stop};
@@ -60,7 +60,12 @@ pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult
 /// deployed system whose data stays is asked to shut down first.
 pub(super) async fn stop_machine(context: &Context, job: &Job) -> Result<(), Failure> {
     let bmc = bmc(context, job)?;
-    let stop = read(context, job, Stop::for_operation)?;
+    let mut stop = read(context, job, Stop::for_operation)?;
+    if let Some(patience) = &mut stop.patience
+        && !bmc.stays_on()
+    {
+        *patience += system_boot::time_to_hear(context, job).await?;
+    }
     let _shown = match stop.patience.filter(|_| !bmc.stays_on()) {
         Some(patience) => {
             deadline::allow(context, job, patience + STOP_MARGIN).await;

@@ -102,6 +102,20 @@ pub(super) async fn finish_own(context: &Context, job: &Job) -> Result<(), Failu
     Ok(())
 }
 
+/// Lets a boot that this plan has started finish, because firmware ignores a request to shut down.
+/// Returns the time that it may still take, if the BMC does not show its end.
+pub(super) async fn time_to_hear(context: &Context, job: &Job) -> Result<Duration, Failure> {
+    if !read(context, job, |state, node| state.has_restarted(node.id))? {
+        return Ok(Duration::ZERO);
+    }
+    finish_own(context, job).await?;
+    let bmc = bmc(context, job)?;
+    match job.retry(|| bmc.boot_status()).await?.phase {
+        Some(_) => Ok(Duration::ZERO),
+        None => likely_time(context, job),
+    }
+}
+
 /// The step `wait_for_system`.
 pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let was_started = read(context, job, |state, node| {

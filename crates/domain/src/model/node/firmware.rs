@@ -130,6 +130,9 @@ pub enum FirmwareStep {
 #[serde(deny_unknown_fields)]
 struct Settings<T> {
     settings: Vec<T>,
+    /// Ironic's option for what is always done here.
+    #[serde(default, rename = "allow_grouping_reboots")]
+    _groups: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -222,7 +225,7 @@ fn args<T: DeserializeOwned>(step: &RequestedStep) -> Result<T, Invalid> {
 
 /// Parses `args.settings`, which must have 1 to `SETTINGS_MAX` entries.
 fn settings<T: DeserializeOwned>(step: &RequestedStep) -> Result<Vec<T>, Invalid> {
-    let Settings { settings } = args::<Settings<T>>(step)?;
+    let Settings { settings, .. } = args::<Settings<T>>(step)?;
     if (1..=SETTINGS_MAX).contains(&settings.len()) {
         return Ok(settings);
     }

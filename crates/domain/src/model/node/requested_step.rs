@@ -148,7 +148,8 @@ impl RequestedStep {
     /// The duration of a `wait`; `None` if it waits for the agent.
     #[must_use]
     pub fn wait_seconds(&self) -> Option<u64> {
-        self.args.get("seconds").and_then(serde_json::Value::as_u64)
+        let seconds = self.args.get("seconds")?;
+        seconds.as_u64().or_else(|| seconds.as_str()?.parse().ok())
     }
 
     /// Validates the arguments and timeout of a universal step.
@@ -159,7 +160,7 @@ impl RequestedStep {
                 return Err(Invalid::new(&format!("args.{name}"), &value.to_string(), reason));
             }
             let fits = |seconds: &u64| (1..=STEP_LIMIT_SECONDS_MAX).contains(seconds);
-            if value.as_u64().filter(fits).is_none() {
+            if self.wait_seconds().filter(fits).is_none() {
                 let reason =
                     format!("is not a whole number between 1 and {STEP_LIMIT_SECONDS_MAX}");
                 return Err(Invalid::new("args.seconds", &value.to_string(), reason));
@@ -371,9 +372,11 @@ fn check_list(
     for (place, step) in steps.iter().enumerate() {
         let here = format!("{field}[{place}]");
         step.check_form().and_then(|()| check(step)).map_err(|invalid| invalid.under(&here))?;
-        // Universal steps, such as `reboot` and `hold`, may repeat.
-        let is_universal = UniversalStep::named(&step.step).is_some();
-        if !is_universal && steps.iter().take(place).any(|before| before.step == step.step) {
+        // Universal steps, such as `reboot` and `hold`, may repeat. So may images and settings,
+        // which vendors often require in stages.
+        let may_repeat = UniversalStep::named(&step.step).is_some()
+            || ["firmware.update", "bios.apply_configuration"].contains(&step.step.as_str());
+        if !may_repeat && steps.iter().take(place).any(|before| before.step == step.step) {
             let invalid = Invalid::new("step", &step.step, "is there twice");
             return Err(invalid.under(&here));
         }

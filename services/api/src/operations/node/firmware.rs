@@ -37,9 +37,7 @@ impl Api {
     /// The node's last firmware report. `None` if there is none. If retention has deleted the
     /// event, it has the values that the state keeps.
     pub(crate) fn firmware_of(&self, node: &Node) -> Result<Option<FirmwareReport>, ApiError> {
-        // After `accept-machine`, the event describes another machine.
-        let is_current = || self.ledger.look(|state| state.firmware_values(node.id).is_some());
-        let Some(revision) = node.firmware.filter(|_| is_current()) else { return Ok(None) };
+        let Some(revision) = node.firmware else { return Ok(None) };
         let before = Revision(revision.0.saturating_sub(1));
         let stored = match self.ledger.events_after(before, 1) {
             Err(StoreError::Dropped { .. }) => {

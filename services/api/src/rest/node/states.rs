@@ -168,7 +168,14 @@ pub(in crate::rest) async fn provision(
             let deploy = ask.deployment(|node| instance_info::of_adoption(keys, node).map(Some));
             api.adopt_node(requester, deploy.await?).await?
         }
-        Verb::Clean => api.clean_node(requester, ask.cleaning(&clean_steps, runbook)?).await?,
+        Verb::Clean => {
+            let cleaned = api.clean_node(requester, ask.cleaning(&clean_steps, runbook)?).await;
+            cleaned.map_err(|error| {
+                error.map_invalid(|it| {
+                    it.field = it.field.replacen("plugin_steps", "clean_steps", 1)
+                })
+            })?
+        }
         Verb::Service => api.service_node(requester, ask.service(&service_steps, runbook)?).await?,
         Verb::Rescue => api.rescue_node(requester, ask.rescue(&rescue_password)?).await?,
         Verb::Unrescue => api.unrescue_node(requester, ask.verb()).await?,

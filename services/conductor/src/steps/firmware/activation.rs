@@ -60,7 +60,7 @@ impl Group<'_> {
         }
         let mut needs = self.needs(images, false).await?;
         if needs.contains(&Activation::BmcRestart) {
-            self.once("bmc_restarted", job.retry(|| bmc.maintain(Upkeep::Restart))).await?;
+            self.once("bmc_restarted", self.restart_bmc(images)).await?;
             needs = self.needs(images, true).await?;
         }
         let cycles = needs.contains(&Activation::PowerCycle);
@@ -82,6 +82,19 @@ impl Group<'_> {
         waiting.zip(successes).for_each(|(image, is_success)| image.1.is_confirmed |= is_success);
         restart::wait_until_idle(job, bmc).await?;
         Ok(true)
+    }
+
+    /// A predecessor may have sent the request. The new version then shows that it has arrived.
+    async fn restart_bmc(&self, images: &[(Target<'_>, Written)]) -> Result<(), Failure> {
+        let Self { context, job, bmc, number, .. } = *self;
+        if self.has_reached("restarts_bmc")
+            && let [(target, _)] = images
+            && await_version(job, bmc, target, OWN_VERSION_TIMEOUTS[0]).await?
+        {
+            return Ok(());
+        }
+        checkpoint::mark(context, job, &format!("restarts_bmc_{number}")).await?;
+        job.retry(|| bmc.maintain(Upkeep::Restart)).await
     }
 
     /// The next action for each image. It is recorded, because the versions change with it.
@@ -138,8 +151,11 @@ impl Group<'_> {
 
     /// Powers the machine off until [`Self::start`].
     pub(super) async fn stop(&self) -> Result<(), Failure> {
-        let Self { context, job, bmc, .. } = *self;
+        let Self { context, job, bmc, number, .. } = *self;
         self.once("stopped", async {
+            if job.retry(|| bmc.is_on()).await? {
+                checkpoint::mark(context, job, &format!("was_on_{number}")).await?;
+            }
             hardware::stop_machine(context, job).await?;
             if bmc.stays_on() {
                 Ok(())
@@ -169,7 +185,7 @@ impl Group<'_> {
     /// Starts a deployed system again that was stopped for an update which has then failed.
     pub(super) async fn undo_stop(&self) -> Result<(), Failure> {
         let node = node_of(self.context, self.job)?;
-        if !self.has_reached("stopped") || node.deployment.is_none() || node.expects_agent() {
+        if !self.has_reached("was_on") || node.deployment.is_none() || node.expects_agent() {
             return Ok(());
         }
         restart::wait_until_idle(self.job, self.bmc).await?;

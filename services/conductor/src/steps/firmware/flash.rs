@@ -36,16 +36,14 @@ pub(super) fn has_begun(context: &Context, job: &Job, target: &Target<'_>) -> bo
     checkpoint::find(context, job, &format!("traces_{}", target.index)).is_some()
 }
 
-/// Verifies an image's checksum, if it has one.
-pub(super) async fn check(
+/// Has a cache fetch an image, and verify its checksum if it has one.
+pub(super) async fn fetch(
     context: &Context,
     job: &Job,
     image: &FirmwareImage,
 ) -> Result<(), Failure> {
-    if let Some(checksum) = &image.checksum {
-        job.retry(|| cached_file::open(context, job, &image.url, checksum)).await?;
-    }
-    Ok(())
+    let checksum = image.checksum.as_deref().unwrap_or_default();
+    job.retry(|| cached_file::open(context, job, &image.url, checksum)).await.map(drop)
 }
 
 /// Returns when the image is written, or waits for a restart.

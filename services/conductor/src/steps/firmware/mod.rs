@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::{
-    Firmware, FirmwareStep, PlanKind, PowerState, RequestedStep, StepResult,
+    Firmware, FirmwareImage, FirmwareStep, PlanKind, PowerState, RequestedStep, StepResult,
 };
 use bessemer_hardware::{self as hardware, Upkeep};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -38,6 +38,8 @@ struct Neighbours {
     earlier: Settings,
     later: Settings,
     is_update_later: bool,
+    /// The images of all later steps, whether they share the restart or not.
+    later_images: Vec<FirmwareImage>,
 }
 
 impl Neighbours {
@@ -52,6 +54,12 @@ impl Neighbours {
             found.is_update_later |= is_later && matches!(step, FirmwareStep::Update(_));
             let side = if is_later { &mut found.later } else { &mut found.earlier };
             *side = side.with(&Settings::of(step));
+        }
+        let later = plan.steps.iter().skip(job.index + 1).filter_map(|it| it.step.asked());
+        for step in later {
+            if let Ok(Some(FirmwareStep::Update(images))) = FirmwareStep::read(step) {
+                found.later_images.extend(images);
+            }
         }
         Ok(found)
     }
@@ -75,7 +83,8 @@ pub(super) async fn run(
     resume: bool,
 ) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
-    let Neighbours { earlier, later, is_update_later } = Neighbours::of(context, job)?;
+    let Neighbours { earlier, later, is_update_later, later_images } =
+        Neighbours::of(context, job)?;
     match parsed(context, job, step)? {
         step @ (FirmwareStep::ApplyBiosConfiguration(_) | FirmwareStep::SetSecureBoot(_)) => {
             let own = Settings::of(step);
@@ -89,8 +98,9 @@ pub(super) async fn run(
             Box::pin(settings::apply(context, job, &bmc, &own, &later)).await?;
         }
         FirmwareStep::Update(images) => {
-            let all = earlier.with(&later);
-            Box::pin(update::run(context, job, &bmc, &images, &all, resume)).await?;
+            let all = later.with(&earlier);
+            Box::pin(update::run(context, job, &bmc, (&images, &later_images), &all, resume))
+                .await?;
             if !is_update_later {
                 Box::pin(settings::apply(context, job, &bmc, &earlier, &later)).await?;
             }

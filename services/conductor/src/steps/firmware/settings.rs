@@ -43,6 +43,13 @@ impl Settings {
         Self { bios, secure_boot: other.secure_boot.or(self.secure_boot) }
     }
 
+    /// The values for which `other` has none.
+    fn without(&self, other: &Self) -> Self {
+        let mut bios = self.bios.clone();
+        bios.retain(|name, _| !other.bios.contains_key(name));
+        Self { bios, secure_boot: self.secure_boot.filter(|_| other.secure_boot.is_none()) }
+    }
+
     fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -147,7 +154,7 @@ pub(super) async fn apply(
     }
     let (found, pending) = read(job, bmc).await?;
     own.check_known(&found)?;
-    let missing = own.missing(&found, &pending);
+    let (missing, others) = (own.missing(&found, &pending), &others.without(own));
     // Some BMCs show a setting at once, although it still needs the restart.
     let was_different =
         ["differs", "sent"].iter().any(|it| checkpoint::find(context, job, it).is_some());

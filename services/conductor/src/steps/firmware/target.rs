@@ -53,10 +53,12 @@ pub(super) fn is_intermediate<'a>(
 }
 
 /// The images whose components do not have their expected version. `found` is the current reading.
+/// An intermediate version is not needed by a machine that has a later one, in this step or in
+/// `later`.
 pub(super) async fn needed<'a>(
     context: &Context,
     job: &Job,
-    images: &'a [FirmwareImage],
+    (images, later): (&'a [FirmwareImage], &[FirmwareImage]),
     found: &Firmware,
 ) -> Result<Vec<Target<'a>>, Failure> {
     let before = async { Ok(images.iter().map(|it| versions(found, &it.component)).collect()) };
@@ -78,7 +80,10 @@ pub(super) async fn needed<'a>(
             );
             return Err(Failure::new(Reason::StepArguments, message));
         }
-        let mut own = images[index..].iter().filter(|it| it.component.eq_ignore_ascii_case(name));
+        let mut own = images[index..]
+            .iter()
+            .chain(later)
+            .filter(|it| it.component.eq_ignore_ascii_case(name));
         if own.any(|it| has_version(it, &before)) {
             read_back::note(context, job, format!("{name} skipped: it has version {before}"))
                 .await?;
@@ -166,4 +171,19 @@ fn changed(before: &[String], now: &Firmware) -> Option<String> {
         before.iter().any(|old| old.starts_with(name))
     };
     inventory(now).into_iter().find(|line| was_listed(line) && !before.contains(line))
+}
+
+/// Divides the images before each that is for a component again, because an intermediate version
+/// must run before the next one is written.
+pub(super) fn rounds<'a>(targets: Vec<Target<'a>>) -> Vec<Vec<Target<'a>>> {
+    let mut rounds = Vec::<Vec<Target<'a>>>::new();
+    for target in targets {
+        match rounds.last_mut() {
+            Some(round) if !is_intermediate(target.image, round.iter().map(|it| it.image)) => {
+                round.push(target);
+            }
+            Some(_) | None => rounds.push(vec![target]),
+        }
+    }
+    rounds
 }

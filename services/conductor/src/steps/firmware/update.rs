@@ -16,12 +16,13 @@ use crate::steps::job::{Failure, Job};
 use crate::steps::restart::wait_until_idle;
 use crate::steps::{checkpoint, read_back, system_boot};
 
-/// `settings` share the restart of the server, if the images need one.
+/// `later` are the images of the plan's later steps. `settings` share the restart of the server, if
+/// the images need one.
 pub(super) async fn run(
     context: &Context,
     job: &Job,
     bmc: &Bmc<'_>,
-    images: &[FirmwareImage],
+    (images, later): (&[FirmwareImage], &[FirmwareImage]),
     settings: &Settings,
     resume: bool,
 ) -> Result<(), Failure> {
@@ -34,17 +35,19 @@ pub(super) async fn run(
     let found = job.retry(|| bmc.firmware()).await?;
     let inventory = async { Ok(target::inventory(&found)) };
     let inventory = checkpoint::remember(context, job, "inventory", inventory).await?;
-    let targets = target::needed(context, job, images, &found).await?;
+    let targets = target::needed(context, job, (images, later), &found).await?;
     if targets.is_empty() {
         return Ok(());
     }
-    // A wrong file is refused before any is written.
-    for target in targets.iter().filter(|it| !flash::has_begun(context, job, it)) {
-        flash::check(context, job, target.image).await?;
-    }
     let rules = job.retry(|| bmc.update_rules()).await?;
-    let roles: Vec<_> = targets.iter().map(|it| it.role).collect();
-    let risks_a_cut = rules.bios_needs_power_off && roles.contains(&Role::Bios) && bmc.stays_on();
+    let stops_first = rules.bios_needs_power_off && targets.iter().any(|it| it.role == Role::Bios);
+    // A wrong file is refused before any is written, and a missing one before the system is stopped.
+    for target in targets.iter().filter(|it| !flash::has_begun(context, job, it)) {
+        if stops_first || target.image.checksum.is_some() {
+            flash::fetch(context, job, target.image).await?;
+        }
+    }
+    let risks_a_cut = stops_first && bmc.stays_on();
     if risks_a_cut && read(context, job, shutdown::is_needed)? && job.retry(|| bmc.is_on()).await? {
         let message = "this BMC may cut the power to write the BIOS, and disable_power_off forbids \
                        a shutdown before that; turn it off for the update. No image was sent";
@@ -52,17 +55,22 @@ pub(super) async fn run(
     }
     checkpoint::mark(context, job, Checkpoint::SENDS_FIRMWARE).await?;
     let inventory = (targets.len() == 1).then_some(&inventory[..]);
-    for (number, members) in rules.groups(&roles).into_iter().enumerate() {
+    let groups = target::rounds(targets.clone()).into_iter().flat_map(|round| {
+        let roles: Vec<_> = round.iter().map(|it| it.role).collect();
+        let members =
+            move |places: Vec<usize>| Vec::from_iter(places.iter().map(|it| round[*it].clone()));
+        rules.groups(&roles).into_iter().map(members)
+    });
+    for (number, members) in groups.collect::<Vec<_>>().into_iter().enumerate() {
         let is_done = format!("done_{number}");
         let group = Group { context, job, bmc, rules, number };
-        let members = members.into_iter().map(|it| targets[it].clone()).collect();
         let installed = Box::pin(install(&group, members, settings, inventory));
         checkpoint::once(context, job, &is_done, installed).await?;
     }
     // Two names can mean one component, so an image may have changed one that was skipped.
     for (index, image) in images.iter().enumerate() {
         if targets.iter().all(|it| it.index != index)
-            && !target::is_intermediate(image, images[index + 1..].iter())
+            && !target::is_intermediate(image, images[index + 1..].iter().chain(later))
         {
             let name = &image.component;
             read_back::until_applied(context, job, || async {
@@ -94,11 +102,8 @@ async fn install(
         Ok(done) => done,
         Err(failure) => return group.undo_stop().await.and(Err(failure)),
     };
-    for (place, (target, Written { is_confirmed, .. })) in written.iter().enumerate() {
-        if !target::is_intermediate(target.image, written[place + 1..].iter().map(|it| it.0.image))
-        {
-            target.verify(context, job, bmc, inventory, *is_confirmed).await?;
-        }
+    for (target, Written { is_confirmed, .. }) in &written {
+        target.verify(context, job, bmc, inventory, *is_confirmed).await?;
     }
     if has_restarted {
         settings::settle(context, job, bmc, settings).await?;
@@ -117,7 +122,7 @@ async fn write_all<'a>(
     let mut all = Vec::new();
     for mut target in targets {
         // An earlier group may have had an intermediate version.
-        if target.role == Role::Bmc && number > 0 {
+        if number > 0 {
             let read = async {
                 let found = job.retry(|| bmc.firmware()).await?;
                 Ok(vec![target::versions(&found, &target.image.component)])
@@ -128,8 +133,20 @@ async fn write_all<'a>(
         if target.role == Role::Bios && rules.bios_needs_power_off {
             group.stop().await?;
         }
-        let written = flash::write(context, job, bmc, &target).await?;
-        all.push((target, written));
+        let written = flash::write(context, job, bmc, &target).await;
+        all.push((target, written.map_err(|failure| with_leftovers(failure, &all))?));
     }
     Ok(all)
+}
+
+/// Names the images that a failure leaves written, because the next restart activates them.
+fn with_leftovers(mut failure: Failure, written: &[(Target<'_>, Written)]) -> Failure {
+    let names = Vec::from_iter(written.iter().map(|it| it.0.image.component.as_str())).join(", ");
+    if !names.is_empty() {
+        failure.message = format!(
+            "{}. The BMC has already taken the image for {names}, and the next restart may activate it",
+            failure.message.trim_end_matches('.')
+        );
+    }
+    failure
 }

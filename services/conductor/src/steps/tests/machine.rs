@@ -55,8 +55,9 @@ impl State {
             Change::Bios(value) => drop(self.firmware.bios.insert("Turbo".to_owned(), value)),
             Change::SecureBoot(enabled) => self.firmware.secure_boot = Some(enabled),
             Change::Component(name) => {
-                self.firmware.components.retain(|it| it.name != name);
-                self.firmware.components.push(Component::new(&name, "2"));
+                for component in self.firmware.components.iter_mut().filter(|it| it.name == name) {
+                    component.version = (component.version.parse::<u32>().unwrap() + 1).to_string();
+                }
             }
             Change::CreateVolume if self.volumes.is_empty() => {
                 self.volumes_created += 1;

@@ -89,6 +89,8 @@ table! {
     firmware_update_without_agent: Plan::Service => [Firmware(_)];
     bmc_update_beside_a_system: Plan::Service => [Firmware(_)];
     baseline: Plan::Service => [Firmware(_), WaitForSystem];
+    stepped_update: Plan::Service => [Firmware(_)];
+    power_off_after_a_setting: Plan::Service => [PowerOff(_)];
     service_of_a_stuck_system: Plan::Service => [PrepareService];
 }
 
@@ -100,6 +102,7 @@ fn system_loses_its_power_only_if_it_does_not_shut_down_or_its_disks_are_erased(
         (scenarios::rescue(), 0),
         (scenarios::rescue_on_tenant_network(), 0),
         (scenarios::baseline(), 0),
+        (scenarios::power_off_after_a_setting(), 0),
         (scenarios::undeploy(), 0),
         (scenarios::service_of_a_stuck_system(), 1),
         (scenarios::undeploy_from_tenant_network(), 1),
@@ -116,6 +119,7 @@ fn baseline_costs_one_restart_and_the_image_of_the_bmc_none() {
     for (scenario, restarts, flashed) in [
         (scenarios::baseline(), 1, r#"flashed: ["bmc", "bios"]"#),
         (scenarios::bmc_update_beside_a_system(), 0, r#"flashed: ["bmc"]"#),
+        (scenarios::stepped_update(), 2, r#"flashed: ["bios", "bios"]"#),
     ] {
         let run = site::run(&scenario, None);
         assert_eq!((run.boots - deployed, &run.faults[..]), (restarts, &[][..]));

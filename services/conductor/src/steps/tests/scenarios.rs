@@ -324,6 +324,22 @@ pub(super) fn bmc_update_beside_a_system() -> Scenario {
         .staged()
 }
 
+/// The second version of the BIOS needs the first.
+pub(super) fn stepped_update() -> Scenario {
+    let image = |version: &str| json!({"component": "bios", "url": format!("http://images/{version}"), "version": version});
+    let images = json!({"settings": [image("2"), image("3")]});
+    active().then(Verb::Service(vec![step("firmware.update", 1, images)])).staged()
+}
+
+/// The system is stopped again while it boots, as in a rollout for a machine that was off.
+pub(super) fn power_off_after_a_setting() -> Scenario {
+    let setting = json!({"settings": [{"name": "Turbo", "value": "off"}]});
+    let steps = vec![step("bios.apply_configuration", 2, setting), step("power_off", 1, json!({}))];
+    active()
+        .with(|spec| spec.driver_info.extend([("shutdown_seconds".to_owned(), 100.into())]))
+        .then(Verb::Service(steps))
+}
+
 /// A rollout of a setting and of two images.
 pub(super) fn baseline() -> Scenario {
     let setting = json!({"settings": [{"name": "Turbo", "value": "off"}]});

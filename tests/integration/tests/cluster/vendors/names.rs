@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use bessemer_proto::v1::{FirmwareComponent, GetNodeFirmwareRequest};
-use bessemer_testkit::redfish::{Recorded, Tree};
+use bessemer_testkit::redfish::{Recorded, Tree, target};
 use regex::{Captures, Regex};
 use serde_json::Value;
 
@@ -15,6 +15,11 @@ type Resources = BTreeMap<String, Value>;
 
 fn is_entry(path: &str) -> bool {
     path.trim_end_matches('/').rsplit('/').nth(1) == Some("FirmwareInventory")
+}
+
+/// An iDRAC lists the package of an installed image again, sometimes with its version padded.
+pub(super) fn is_copy(entry: &Value) -> bool {
+    entry["Id"].as_str().is_some_and(|id| id.starts_with("Current-"))
 }
 
 /// The same model with other addresses, serial numbers and versions, and its inventory in reverse.
@@ -35,8 +40,10 @@ fn twin(recording: &str) -> Resources {
     }
     let mut twin: Resources = serde_json::from_str(&text).unwrap();
     for (path, resource) in &mut twin {
-        if path.contains("/NetworkAdapters/") && resource["SerialNumber"].is_string() {
-            resource["SerialNumber"] = format!("OTHER{}", path.len()).into();
+        if let Some(serial) = resource["SerialNumber"].as_str().filter(|it| !it.trim().is_empty())
+            && path.contains("/NetworkAdapters/")
+        {
+            resource["SerialNumber"] = format!("X{serial}").into();
         }
         if path.trim_end_matches('/').ends_with("/FirmwareInventory") {
             resource["Members"].as_array_mut().unwrap().reverse();
@@ -83,10 +90,19 @@ async fn check(texts: Vec<(String, String)>) {
     let names =
         |all: &[FirmwareComponent]| BTreeSet::from_iter(all.iter().map(|it| it.name.clone()));
     let spare =
-        Regex::new("(?i)previous|backup|golden|pending|redundant|staging|available").unwrap();
+        Regex::new("(?i)previous|backup|golden|pending|redundant|staging|\\bavailable").unwrap();
     for (((name, resources), listed), of_twin) in originals.iter().zip(listed).zip(of_twins) {
         assert_eq!(names(&listed), names(&of_twin), "{name}");
-        let entries = resources.iter().filter(|it| is_entry(it.0)).map(|it| it.1);
+        let is_listed = |path: &str| {
+            let path = path.trim_end_matches('/');
+            resources.values().any(|it| {
+                it["Members"].as_array().is_some_and(|all| {
+                    all.iter().any(|it| target(it).trim_end_matches('/') == path)
+                })
+            })
+        };
+        let entries =
+            resources.iter().filter(|it| is_entry(it.0) && is_listed(it.0)).map(|it| it.1);
         let (spares, running): (Vec<_>, Vec<_>) =
             entries.partition(|it| spare.is_match(&format!("{} {}", it["Id"], it["Name"])));
         let has = |all: &[&Value], version: &str| {
@@ -97,7 +113,8 @@ async fn check(texts: Vec<(String, String)>) {
                 has(&spares, &component.version) && !has(&running, &component.version);
             assert!(!is_only_spare, "{name}: {component:?} covers a rollback image");
         }
-        let versions = running.iter().filter_map(|it| it["Version"].as_str()).map(str::trim);
+        let versions = running.iter().filter(|it| !is_copy(it));
+        let versions = versions.filter_map(|it| it["Version"].as_str()).map(str::trim);
         for version in versions.filter(|it| !it.is_empty()) {
             assert!(listed.iter().any(|it| it.version == version), "{name} lacks {version}");
         }

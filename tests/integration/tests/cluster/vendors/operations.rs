@@ -7,6 +7,7 @@ use bessemer_proto::v1::{GetNodeFirmwareRequest, NodeFirmware};
 use bessemer_testkit::redfish::Recorded;
 use serde_json::{Value, json};
 
+use super::names::is_copy;
 use super::{FIRMWARE, Lab};
 use crate::redfish_site::{mac_address, said};
 
@@ -241,7 +242,9 @@ impl Machine<'_> {
         }) {
             let version = entry["Version"].as_str().unwrap_or_default().trim();
             assert!(
-                version.is_empty() || listed.iter().any(|it| it.version == version),
+                version.is_empty()
+                    || is_copy(&entry)
+                    || listed.iter().any(|it| it.version == version),
                 "{} does not list {entry}",
                 self.name
             );

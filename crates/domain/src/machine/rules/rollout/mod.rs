@@ -135,8 +135,12 @@ pub fn stages<'a>(
         };
         (*node, stage, reason)
     });
-    let skipped = rollout.plan.skipped.iter();
-    included.chain(skipped.map(|it| (it.node, Stage::Skipped, it.reason.as_str())))
+    // Readings arrive in any order, which the list should not show.
+    let mut skipped = Vec::from_iter(&rollout.plan.skipped);
+    for run in skipped.chunk_by_mut(|one, next| one.reason == NO_DRIFT && next.reason == NO_DRIFT) {
+        run.sort_by_key(|it| state.node(it.node).and_then(|node| node.name.as_ref()));
+    }
+    included.chain(skipped.into_iter().map(|it| (it.node, Stage::Skipped, it.reason.as_str())))
 }
 
 /// Whether a skip for this reason has left a node that its caller named without the work it needs.
