@@ -19,10 +19,9 @@ STEPS = """\
 A failed step has one of these reasons, in its event and in the node's `failure_reason`. Requests for images fail with
 those of the image cache, too."""
 REASONS = "crates/domain/src/model/reason.rs"
-SHORTAGE = "crates/wire/src/failure/api_error.rs"
-CAUSES = "crates/domain/src/model/cause.rs"
-REMEDIES = "crates/domain/src/model/remedy.rs"
-CODES = "crates/wire/src/failure/code.rs"
+CAUSES = "crates/domain/src/model/error/cause.rs"
+REMEDIES = "crates/domain/src/model/error/remedy.rs"
+CODES = "crates/domain/src/model/error/code.rs"
 IMAGE_SOURCES = (
     "crates/image/src/disk/error.rs",
     "services/image-cache/src/error.rs",
@@ -34,7 +33,6 @@ IMAGE_SOURCES = (
 def page() -> list[str]:
     rows: dict[str, list[list[str]]] = {}
     found = re.findall(r'((?: +///.*\n)*) +\w+ = "(\w+)", (\w+);', read(CODES))
-    found += re.findall(r'((?:///.*\n)+)const .* = \("(\w+)", Code::(\w+)\);', read(SHORTAGE))
     for above, reason, status in found:
         meaning, _, remedy = doc(above).partition(" Remedy: ")
         if not remedy:

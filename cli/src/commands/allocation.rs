@@ -1,13 +1,13 @@
 //! `bessemer allocation`: reserves nodes by their characteristics.
 
 use bessemer_client::{Error, PAGE_SIZE, pages};
+use bessemer_domain::ErrorCode;
 use bessemer_domain::model::selector::{NodeKey, Selector};
 use bessemer_proto::v1::{
     AllocateNodesRequest, Allocation, AllocationGroup, AllocationSpec, AllocationStatus,
     CreateAllocationRequest, DeleteAllocationRequest, GetAllocationRequest, ListAllocationsRequest,
     RenewAllocationsRequest,
 };
-use bessemer_wire::ErrorCode;
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 

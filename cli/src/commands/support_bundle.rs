@@ -7,12 +7,13 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bessemer_client::Error;
+use bessemer_domain::ErrorCode;
 use bessemer_proto::message;
 use bessemer_proto::v1::{
     GetNodeLogsRequest, GetStatusRequest, ListConductorsRequest, ListEventsRequest,
     ListImagesRequest, ListMembersRequest, Node, NodeFilter,
 };
-use bessemer_wire::{ErrorCode, logs, redact};
+use bessemer_wire::{logs, redact};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Serialize;

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use bessemer_runtime::tls::Peer;
-use bessemer_wire::Failure;
+use bessemer_wire::RequestError;
 
 use crate::limit::Limits;
 use crate::oidc::Provider;
@@ -139,7 +139,11 @@ impl Guard {
     ///
     /// # Errors
     /// The source's failure, if the call changes something. Any other call gets the known rules.
-    pub async fn refresh(&self, token: Option<&str>, need: Option<Need>) -> Result<(), Failure> {
+    pub async fn refresh(
+        &self,
+        token: Option<&str>,
+        need: Option<Need>,
+    ) -> Result<(), RequestError> {
         let Some(source) = self.source.get().filter(|_| self.authenticates && token.is_some())
         else {
             return Ok(());
@@ -310,7 +314,7 @@ fn may(who: &Who, what: &str, need: Option<Need>) -> Result<(), Refusal> {
     };
     let denied =
         |needed| Refusal::Denied { who: identity.to_string(), what: what.to_owned(), needed };
-    if !roles.contains(&identity.role) {
+    if !roles.contains(&identity.role.calls_as()) {
         let roles: Vec<_> = roles.iter().map(|role| role.as_str()).collect();
         return Err(denied(match roles.as_slice() {
             [] => "a role that does not exist".to_owned(),

@@ -9,12 +9,6 @@ const SCHEME: &str = "bessemer://";
 /// A name must fit the actor field of an event.
 const NAME_BYTES_MAX: usize = 200;
 
-/// The role of a reader who also gets events as they are stored, and can therefore verify them.
-///
-/// [`Role`] and [`Identity`] are released and exhaustive. An auditor is thus a [`Role::Reader`]
-/// whose name is qualified as `auditor/NAME`, which no other name can be.
-pub const AUDITOR: &str = "auditor";
-
 /// The role of a user or service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
@@ -22,6 +16,8 @@ pub enum Role {
     Admin,
     /// A user who manages nodes and images, but not the cluster.
     Operator,
+    /// A reader who also gets events as they are stored, and can therefore verify them.
+    Auditor,
     /// A user or program with read-only access.
     Reader,
     /// An API member: runs Raft, and relays users' requests to image caches.
@@ -35,9 +31,10 @@ pub enum Role {
 }
 
 impl Role {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Admin,
         Self::Operator,
+        Self::Auditor,
         Self::Reader,
         Self::Member,
         Self::Conductor,
@@ -51,6 +48,7 @@ impl Role {
         match self {
             Self::Admin => "admin",
             Self::Operator => "operator",
+            Self::Auditor => "auditor",
             Self::Reader => "reader",
             Self::Member => "member",
             Self::Conductor => "conductor",
@@ -62,7 +60,13 @@ impl Role {
     /// Whether this is a user role, which may authenticate by token.
     #[must_use]
     pub const fn is_of_a_person(self) -> bool {
-        matches!(self, Self::Admin | Self::Operator | Self::Reader)
+        matches!(self, Self::Admin | Self::Operator | Self::Auditor | Self::Reader)
+    }
+
+    /// The role whose calls this one may make.
+    #[must_use]
+    pub const fn calls_as(self) -> Self {
+        if matches!(self, Self::Auditor) { Self::Reader } else { self }
     }
 }
 
@@ -107,7 +111,7 @@ impl Identity {
     ///
     /// # Errors
     /// [`InvalidIdentity`] unless the name and project consist of letters, digits, `-`, `_`, `.`
-    /// and `@`, or if a service has a project.
+    /// and `@`, or if a service or an auditor has a project.
     pub fn try_new(role: Role, name: &str, project: Option<&str>) -> Result<Self, InvalidIdentity> {
         for text in [Some(name), project].into_iter().flatten() {
             let is_plain =
@@ -125,41 +129,19 @@ impl Identity {
                 reason: "is a project, which only an admin, operator or reader can have",
             });
         }
+        if let Some(project) = project.filter(|_| role == Role::Auditor) {
+            let reason = "is a project, but an auditor reads the whole history; use `reader`";
+            return Err(InvalidIdentity { given: project.to_owned(), reason });
+        }
         Ok(Self { role, name: name.to_owned(), project: project.map(str::to_owned) })
     }
 
-    /// Like [`Self::try_new`], for a role by its name, which may be [`AUDITOR`].
+    /// Like [`Self::try_new`], for a role by its name.
     ///
     /// # Errors
-    /// Also if the role is unknown, or an auditor has a project.
+    /// Also if the role is unknown.
     pub fn parse(role: &str, name: &str, project: Option<&str>) -> Result<Self, InvalidIdentity> {
-        if role == AUDITOR {
-            return Self::try_new(Role::Reader, name, project)?.into_auditor();
-        }
         Self::try_new(role.parse()?, name, project)
-    }
-
-    pub(crate) fn into_auditor(self) -> Result<Self, InvalidIdentity> {
-        if let Some(given) = self.project {
-            let reason = "is a project, but an auditor reads the whole history; use `reader`";
-            return Err(InvalidIdentity { given, reason });
-        }
-        Ok(Self { role: Role::Reader, name: format!("{AUDITOR}/{}", self.name), project: None })
-    }
-
-    /// Whether the role is [`AUDITOR`].
-    #[must_use]
-    pub fn is_auditor(&self) -> bool {
-        self.role_and_name().0 == AUDITOR
-    }
-
-    /// The role and the name, as [`Self::parse`] takes them.
-    #[must_use]
-    pub fn role_and_name(&self) -> (&str, &str) {
-        match self.name.split_once('/') {
-            Some((AUDITOR, name)) if self.role == Role::Reader => (AUDITOR, name),
-            _ => (self.role.as_str(), &self.name),
-        }
     }
 
     /// A user of an identity provider. The name never goes into a certificate, so it may have any
@@ -188,7 +170,7 @@ impl Identity {
     /// The URI for a certificate, such as `bessemer://operator/bob?project=team-a`.
     #[must_use]
     pub fn uri(&self) -> String {
-        let (role, name) = self.role_and_name();
+        let Self { role, name, .. } = self;
         match &self.project {
             None => format!("{SCHEME}{role}/{name}"),
             Some(project) => format!("{SCHEME}{role}/{name}?project={project}"),
@@ -205,10 +187,10 @@ impl Identity {
         }
     }
 
-    /// The actor in the event history: `NAME` for a user, and `ROLE/NAME` for a service.
+    /// The actor in the event history: `NAME` for a user, and `ROLE/NAME` for an auditor or a service.
     #[must_use]
     pub fn actor(&self) -> String {
-        if self.role.is_of_a_person() {
+        if self.role.is_of_a_person() && self.role != Role::Auditor {
             self.name.clone()
         } else {
             format!("{}/{}", self.role, self.name)
@@ -218,7 +200,7 @@ impl Identity {
 
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (role, name) = self.role_and_name();
+        let Self { role, name, .. } = self;
         write!(f, "{role} {name}")?;
         match &self.project {
             None => Ok(()),

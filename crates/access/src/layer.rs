@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 use bessemer_proto::{CLUSTER_METADATA, VERSION_METADATA};
 use bessemer_runtime::deadline;
 use bessemer_runtime::tls::Peer;
-use bessemer_wire::Failure;
+use bessemer_wire::to_status;
 use futures::future::BoxFuture;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
@@ -74,7 +74,7 @@ where
             let token = text(&parts.headers, AUTHORIZATION.as_str()).and_then(bearer);
             let need = token.and_then(|_| table::rpc(parts.uri.path().trim_start_matches('/')));
             if let Err(failure) = guard.refresh(token, need).await {
-                return Ok(Status::from(failure).into_http());
+                return Ok(to_status(failure).into_http());
             }
             match admitted(&guard, &parts).await {
                 Ok(who) => {
@@ -90,7 +90,7 @@ where
                     }
                     Ok(response)
                 }
-                Err(refusal) => Ok(Status::from(Failure::from(refusal)).into_http()),
+                Err(refusal) => Ok(to_status(refusal).into_http()),
             }
         })
     }

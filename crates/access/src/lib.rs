@@ -19,7 +19,7 @@ mod token;
 mod token_error;
 
 pub use guard::{Guard, SiteToken, Who};
-pub use identity::{AUDITOR, Identity, InvalidIdentity, Role};
+pub use identity::{Identity, InvalidIdentity, Role};
 pub use layer::GuardLayer;
 pub use limit::{RateLimit, RateLimits};
 pub use refusal::{Refusal, Refused};

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bessemer_wire::Failure;
+use bessemer_wire::{ErrorKind, RequestError};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -36,16 +36,18 @@ pub enum Refusal {
     },
 }
 
-impl From<Refusal> for Failure {
+impl From<Refusal> for RequestError {
     fn from(refusal: Refusal) -> Self {
         let message = refusal.to_string();
-        match refusal {
-            Refusal::Unauthenticated { what, .. } => Self::Unauthenticated { what, message },
-            Refusal::Denied { who, what, .. } => Self::PermissionDenied { who, what, message },
-            Refusal::TooMany { who, what, retry_after, .. } => {
-                Self::RateLimited { who, what, retry_after, message }
+        Self::from(match refusal {
+            Refusal::Unauthenticated { what, .. } => ErrorKind::Unauthenticated { what, message },
+            Refusal::Denied { who, what, .. } => {
+                ErrorKind::PermissionDenied { who, what, project: None, message }
             }
-        }
+            Refusal::TooMany { who, what, retry_after, .. } => {
+                ErrorKind::RateLimited { who, what, retry_after, message }
+            }
+        })
     }
 }
 

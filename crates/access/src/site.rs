@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 
 use bessemer_proto::CLUSTER_METADATA;
-use bessemer_wire::Failure;
+use bessemer_wire::RequestError;
 use futures::future::BoxFuture;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::interceptor::{InterceptedService, Interceptor};
@@ -30,7 +30,7 @@ pub struct SiteRules {
 /// The origin of a guard's [`SiteRules`].
 pub trait RuleSource: Debug + Send + Sync {
     /// Returns once the guard has recent rules.
-    fn refresh(&self) -> BoxFuture<'_, Result<(), Failure>>;
+    fn refresh(&self) -> BoxFuture<'_, Result<(), RequestError>>;
 }
 
 /// A connection whose requests name the sender's cluster.

@@ -13,7 +13,7 @@ use bessemer_wire::format_version::TextFormat;
 use sha2::{Digest, Sha256};
 
 use crate::identity::InvalidIdentity;
-use crate::{AUDITOR, Identity, Role};
+use crate::{Identity, Role};
 
 const FORMAT: TextFormat = TextFormat { name: "bessemer-tokens", version: 1 };
 
@@ -172,7 +172,7 @@ fn parse(text: &str) -> Result<Entries, String> {
 fn entry(line: &str) -> Result<([u8; 32], TokenEntry), LineError> {
     let mut words = line.split_whitespace();
     let (name, role) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    if role != AUDITOR && !role.parse::<Role>()?.is_of_a_person() {
+    if !role.parse::<Role>()?.is_of_a_person() {
         return Err(LineError::ServiceRole { role: role.to_string() });
     }
     let (mut project, mut expires_unix_seconds, mut hash) = (None, None, None);
@@ -224,7 +224,7 @@ impl NewToken {
             return None;
         }
         let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random));
-        let (role, name) = identity.role_and_name();
+        let Identity { role, name, .. } = identity;
         let mut line = format!("{name} {role}");
         if let Some(project) = &identity.project {
             line.push_str(&format!(" project={project}"));

@@ -24,6 +24,6 @@ pub use self::machine::{
     Restored, SealedEvent, State, Subject, Tip,
 };
 pub use self::model::{
-    Cause, Details, EventHash, FeatureLevel, Invalid, Reason, Refused, Rejection, Remedy, Revision,
-    Timestamp,
+    Category, Cause, Details, ErrorCode, ErrorKind, EventHash, FeatureLevel, Invalid, Reason,
+    Remedy, RequestError, Revision, Timestamp,
 };

@@ -3,8 +3,18 @@
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use bessemer_runtime::text::legacy;
-pub(crate) use bessemer_runtime::text::legacy::{LOGIN_ADVICE, NO_ANSWER};
+pub(crate) const LOGIN_ADVICE: &str = "the BMC rejects the login";
+
+/// What a BMC has done with a request, where the caller acts on that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reaction {
+    /// It has rejected the credentials.
+    RejectsLogin,
+    /// It has got the request, and has not answered in time.
+    Silence,
+    /// It has refused the request with this HTTP status.
+    Status(u16),
+}
 
 /// A failed hardware operation.
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +60,7 @@ pub enum HardwareError {
         answer: String,
         /// Whether a retry may succeed.
         retryable: bool,
+        reaction: Option<Reaction>,
     },
     /// The hardware type does not support the operation.
     #[error("{} cannot {operation}", hardware_type(driver))]
@@ -86,17 +97,25 @@ fn hardware_type(driver: &str) -> String {
 }
 
 impl HardwareError {
+    /// Adds the BMC's reaction.
+    pub(crate) const fn after(mut self, observed: Reaction) -> Self {
+        if let Self::Bmc { reaction, .. } = &mut self {
+            *reaction = Some(observed);
+        }
+        self
+    }
+
     /// Whether the BMC rejected the credentials. Each repeat brings the account closer to being
     /// locked.
     #[must_use]
     pub fn is_login_rejected(&self) -> bool {
-        matches!(self, Self::Bmc { answer, retryable: false, .. } if legacy::is_login_rejected(answer))
+        matches!(self, Self::Bmc { reaction: Some(Reaction::RejectsLogin), retryable: false, .. })
     }
 
     /// Whether the request has timed out, so that the BMC may still carry it out.
     #[must_use]
     pub fn is_unanswered(&self) -> bool {
-        matches!(self, Self::Bmc { answer, .. } if legacy::is_unanswered(answer))
+        matches!(self, Self::Bmc { reaction: Some(Reaction::Silence), .. })
     }
 
     /// Whether trying again without a change by the operator can help.

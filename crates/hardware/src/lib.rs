@@ -31,7 +31,7 @@ pub use address::check_address;
 pub use bmc::{Bmc, BootDevice, FenceCheck, Indicator, NetworkProtocol, unclaimed};
 pub use component::{Component, Role};
 pub use console::SerialConsole;
-pub use error::HardwareError;
+pub use error::{HardwareError, Reaction};
 pub use firmware::{Firmware, FirmwareChange, PendingSettings, StagedTask, Subscriptions, Upkeep};
 pub use health::{Health, HealthReport, LogEntry, Sensor};
 pub use inventory::{Disk, Interface, Inventory, Summary};

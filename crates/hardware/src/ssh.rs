@@ -18,7 +18,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 
 use crate::driver_info::{number, text, wrong};
-use crate::error::LOGIN_ADVICE;
+use crate::error::{LOGIN_ADVICE, Reaction};
 use crate::{HardwareError, SerialConsole};
 
 const PROGRAM: &str = "ssh";
@@ -248,6 +248,7 @@ impl Target {
             self.error(text.to_owned(), false)
         } else if last.contains("Permission denied") {
             self.error(format!("{LOGIN_ADVICE} by SSH; check that its account may use SSH"), false)
+                .after(Reaction::RejectsLogin)
         } else if last.is_empty() {
             self.error("the BMC has closed the connection".to_owned(), true)
         } else {
@@ -257,7 +258,13 @@ impl Target {
 
     fn error(&self, answer: String, retryable: bool) -> HardwareError {
         let address = format!("{}:{}", self.host, self.port);
-        HardwareError::Bmc { address, request: PROGRAM.to_owned(), answer, retryable }
+        HardwareError::Bmc {
+            address,
+            request: PROGRAM.to_owned(),
+            answer,
+            retryable,
+            reaction: None,
+        }
     }
 }
 

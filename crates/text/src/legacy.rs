@@ -11,12 +11,6 @@ pub fn failed_condition(error: &str) -> Option<&str> {
     Some(error.strip_prefix("no node fits: condition `")?.split_once("` leaves ")?.0)
 }
 
-/// The project in the `who` of the released `Failure::PermissionDenied`.
-#[must_use]
-pub fn project_of_caller(who: &str) -> Option<&str> {
-    who.strip_prefix("project ")
-}
-
 /// The starts of the parts of an error that only say where it happened.
 const CONTEXTS: [&str; 9] = [
     "BMC ",
@@ -55,30 +49,6 @@ pub fn without_contexts(mut error: &str) -> &str {
 #[must_use]
 pub fn with_ironic_abort(error: &str) -> String {
     error.replace("was ended by `abort`", "was aborted")
-}
-
-/// Part of the `answer` of the released `HardwareError::Bmc` if the BMC has rejected the login.
-pub const LOGIN_ADVICE: &str = "the BMC rejects the login";
-
-/// The start of that `answer` for a request that was sent and has timed out.
-pub const NO_ANSWER: &str = "no answer";
-
-/// Whether such an `answer` has [`LOGIN_ADVICE`].
-#[must_use]
-pub fn is_login_rejected(answer: &str) -> bool {
-    answer.contains(LOGIN_ADVICE)
-}
-
-/// Whether such an `answer` has [`NO_ANSWER`].
-#[must_use]
-pub fn is_unanswered(answer: &str) -> bool {
-    answer.starts_with(NO_ANSWER)
-}
-
-/// The HTTP status in such an `answer`.
-#[must_use]
-pub fn http_status(answer: &str) -> Option<u16> {
-    answer.get(..3)?.parse().ok()
 }
 
 /// The start of the line with which a stored log reports that it lacks the console.

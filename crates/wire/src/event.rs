@@ -5,7 +5,8 @@ use bessemer_domain::{EventHash, EventRecord, SealedEvent};
 use bessemer_proto::v1;
 use prost::bytes::Bytes;
 
-use crate::{Failure, mask, redact, time, words};
+use crate::{mask, redact, time, words};
+use bessemer_domain::{ErrorKind, RequestError};
 
 /// A stored event as a message: its record byte for byte, with the fields a reader filters by beside it.
 #[must_use]
@@ -27,8 +28,8 @@ pub fn to_proto(record: &EventRecord, stored: Bytes, hash: EventHash) -> v1::Eve
 /// The event with any secrets masked. Its record remains decodable.
 ///
 /// # Errors
-/// [`Failure::Stored`] if the record is not a JSON object.
-pub fn masked(event: v1::Event) -> Result<v1::Event, Failure> {
+/// [`ErrorKind::Stored`] if the record is not a JSON object.
+pub fn masked(event: v1::Event) -> Result<v1::Event, RequestError> {
     let record = masked_record(&event.record)?;
     let is_whole = serde_json::from_slice::<JsonMap>(&event.record).is_ok_and(|it| it == record);
     if is_whole {
@@ -41,12 +42,12 @@ pub fn masked(event: v1::Event) -> Result<v1::Event, Failure> {
 /// The event in a message, from its record alone.
 ///
 /// # Errors
-/// [`Failure::Stored`] when the record is not one this version knows, or the hash has not 32 bytes.
-pub fn from_proto(event: &v1::Event) -> Result<SealedEvent, Failure> {
-    let record = EventRecord::decode(&event.record).map_err(|error| Failure::Stored {
+/// [`ErrorKind::Stored`] when the record is not one this version knows, or the hash has not 32 bytes.
+pub fn from_proto(event: &v1::Event) -> Result<SealedEvent, RequestError> {
+    let record = EventRecord::decode(&event.record).map_err(|error| ErrorKind::Stored {
         what: format!("event {} does not decode: {error}", event.revision),
     })?;
-    let hash = <[u8; 32]>::try_from(event.hash.as_ref()).map_err(|_| Failure::Stored {
+    let hash = <[u8; 32]>::try_from(event.hash.as_ref()).map_err(|_| ErrorKind::Stored {
         what: format!(
             "the hash of event {} has {} bytes, not 32",
             event.revision,
@@ -61,9 +62,9 @@ const SITE_CHANGED: &str = "cluster.site_changed";
 /// A stored record for display: a JSON object with its secrets masked.
 ///
 /// # Errors
-/// [`Failure::Stored`] if it is not a JSON object.
-pub fn masked_record(stored: &[u8]) -> Result<JsonMap, Failure> {
-    let record: JsonMap = serde_json::from_slice(stored).map_err(|error| Failure::Stored {
+/// [`ErrorKind::Stored`] if it is not a JSON object.
+pub fn masked_record(stored: &[u8]) -> Result<JsonMap, RequestError> {
+    let record: JsonMap = serde_json::from_slice(stored).map_err(|error| ErrorKind::Stored {
         what: format!("a record is not a JSON object: {error}"),
     })?;
     let mut shown = mask::masked(&record);
@@ -82,8 +83,8 @@ pub fn masked_record(stored: &[u8]) -> Result<JsonMap, Failure> {
 /// specs, templates and step arguments are all nested, so no list of their keys is needed.
 ///
 /// # Errors
-/// [`Failure::Stored`] if the record is not a JSON object.
-pub fn summary(stored: &[u8]) -> Result<JsonMap, Failure> {
+/// [`ErrorKind::Stored`] if the record is not a JSON object.
+pub fn summary(stored: &[u8]) -> Result<JsonMap, RequestError> {
     let mut record = masked_record(stored)?;
     // The same id names an operation and a deployment. If version 0.1.0 started the
     // deployment, the id protects its URLs.
@@ -149,7 +150,7 @@ mod tests {
         let info = shown.pointer("/event/data/spec/driver_info").unwrap();
         assert_eq!(info["redfish_password"], "******");
         assert_eq!(info["redfish_address"], "https://bmc");
-        assert!(matches!(masked_record(b"[]"), Err(Failure::Stored { .. })));
+        assert!(matches!(masked_record(b"[]").unwrap_err().kind(), ErrorKind::Stored { .. }));
     }
 
     #[test]
@@ -170,9 +171,9 @@ mod tests {
         let sealed = sealed();
         let mut shown = to_proto(&sealed.record, sealed.bytes.clone().into(), sealed.hash);
         shown.hash = shown.hash.slice(..31);
-        assert!(matches!(from_proto(&shown), Err(Failure::Stored { .. })));
+        assert!(matches!(from_proto(&shown).unwrap_err().kind(), ErrorKind::Stored { .. }));
         let shown = to_proto(&sealed.record, Bytes::from_static(b"{}"), sealed.hash);
-        assert!(matches!(from_proto(&shown), Err(Failure::Stored { .. })));
+        assert!(matches!(from_proto(&shown).unwrap_err().kind(), ErrorKind::Stored { .. }));
     }
 
     #[test]

@@ -14,7 +14,6 @@ pub mod container;
 pub mod deployment;
 pub mod erasure;
 pub mod event;
-mod failure;
 pub mod filter;
 pub mod firmware;
 pub mod format_version;
@@ -42,6 +41,7 @@ pub mod source_access;
 pub mod source_request;
 pub mod spec;
 pub mod ssh_key;
+mod status;
 pub mod step;
 pub mod step_list;
 pub mod survey;
@@ -52,6 +52,9 @@ pub mod user_data;
 pub mod volume;
 pub mod words;
 
-pub use failure::{
-    ApiError, ERROR_DOMAIN, ErrorCode, Failure, http_status, invalid_field, retry_after_seconds,
+// For the crates that may not depend on the core.
+pub use bessemer_domain::{ErrorKind, RequestError};
+
+pub use self::status::{
+    ERROR_DOMAIN, from_status, http_status, invalid_field, retry_after_seconds, to_status,
 };

@@ -11,8 +11,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::Failure;
 use crate::mask::{MASK, is_address};
+use bessemer_domain::{ErrorKind, RequestError};
 
 /// [`MASK`] in base64, the encoding of user data.
 const MASK_BASE64: &str = "KioqKioq";
@@ -84,13 +84,13 @@ pub fn value(json: &mut Value) {
 /// A redacted copy of a stored object, such as a node.
 ///
 /// # Errors
-/// [`Failure::Stored`] if the copy is not valid.
-pub fn copy<T: Serialize + DeserializeOwned>(stored: &T) -> Result<T, Failure> {
+/// [`ErrorKind::Stored`] if the copy is not valid.
+pub fn copy<T: Serialize + DeserializeOwned>(stored: &T) -> Result<T, RequestError> {
     let failed =
-        |_| Failure::Stored { what: "an object cannot be shown without its secrets".to_owned() };
+        |_| ErrorKind::Stored { what: "an object cannot be shown without its secrets".to_owned() };
     let mut json = serde_json::to_value(stored).map_err(failed)?;
     value(&mut json);
-    serde_json::from_value(json).map_err(failed)
+    Ok(serde_json::from_value(json).map_err(failed)?)
 }
 
 /// Masks the passwords among BIOS settings.

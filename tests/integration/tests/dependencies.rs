@@ -326,17 +326,6 @@ fn no_rule_of_the_core_reads_the_feature_level() {
     }
 }
 
-/// The stored `PowerOff` may also be a move between networks, which only `Step::kind` tells.
-#[test]
-fn only_the_step_kinds_match_on_the_stored_power_off() {
-    for (name, text) in ["cli/src", "crates/domain/src", "crates/wire/src", "services"]
-        .into_iter()
-        .flat_map(sources)
-    {
-        assert!(!text.contains(" Step::PowerOff") && !text.contains("(Step::PowerOff"), "{name}");
-    }
-}
-
 #[test]
 fn cli_file_readers_know_no_commands_and_commands_no_host() {
     let edges = sibling_imports("cli/src");

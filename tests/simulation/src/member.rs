@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{ClusterId, ConductorId, Incarnation, NodeId};
 use bessemer_domain::process::lease::{CHECKS_PER_LEASE, Leases};
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, Rejection, SealedEvent, State};
+use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, SealedEvent, State};
 
 use crate::clock::WallClock;
 use crate::executor::{Executor, Process};
@@ -247,7 +248,7 @@ impl World {
         member: usize,
         node: NodeId,
         token: String,
-    ) -> Option<Result<ConductorId, Rejection>> {
+    ) -> Option<Result<ConductorId, RequestError>> {
         let state = self.latest_state(member).await?;
         let found = state.node(node)?;
         let owner = state.owner(found)?.clone();

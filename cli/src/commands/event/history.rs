@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use bessemer_client::Client;
+use bessemer_domain::ErrorCode;
 use bessemer_proto::v1::{Event, GetStatusRequest, ListEventsRequest};
-use bessemer_wire::ErrorCode;
 
 use super::archive::Archive;
 use super::chain::{Chain, ChainError, Witness};

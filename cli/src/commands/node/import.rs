@@ -17,7 +17,7 @@ use crate::files::inventory::columns::Choice;
 use crate::files::inventory::{self, Machine, Options};
 use crate::output::{escaped, print};
 use crate::session::Session;
-use bessemer_wire::ErrorCode;
+use bessemer_domain::ErrorCode;
 
 /// `node import`.
 #[derive(Debug, clap::Args)]

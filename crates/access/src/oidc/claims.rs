@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{Config, InvalidOidc};
 use crate::token_error::TokenError;
-use crate::{AUDITOR, Identity, Role};
+use crate::{Identity, Role};
 
 /// The configured claim names, and the role of each group.
 #[derive(Debug)]
@@ -15,8 +15,6 @@ pub(super) struct Claims {
     groups: String,
     project: Option<String>,
     roles: BTreeMap<String, Role>,
-    /// The groups whose readers are auditors.
-    auditors: Vec<String>,
 }
 
 impl Claims {
@@ -32,13 +30,7 @@ impl Claims {
             return Err(invalid("", reason.to_owned()));
         }
         let mut roles = BTreeMap::new();
-        let mut auditors = Vec::new();
         for (group, role) in &config.roles {
-            if role == AUDITOR {
-                auditors.push(group.clone());
-                roles.insert(group.clone(), Role::Reader);
-                continue;
-            }
             let role: Role = role
                 .parse()
                 .map_err(|error| invalid(group, format!("has an unknown role: {error}")))?;
@@ -55,7 +47,6 @@ impl Claims {
             groups: config.groups_claim.clone(),
             project: config.project_claim.clone(),
             roles,
-            auditors,
         })
     }
 
@@ -85,13 +76,11 @@ impl Claims {
                     advice,
                 }
             })?;
-        let is_auditor =
-            *role == Role::Reader && self.auditors.iter().any(|it| groups.contains(&it.as_str()));
         let project = match &self.project {
             None => None,
             Some(claim) => match texts(claims, claim).as_slice() {
                 [project] => Some(*project),
-                [] if *role == Role::Admin || is_auditor => None,
+                [] if matches!(role, Role::Admin | Role::Auditor) => None,
                 found => {
                     return Err(TokenError::Projects {
                         name: name.to_string(),
@@ -102,9 +91,8 @@ impl Claims {
             },
         };
         // A project limits an auditor as it does an admin: neither can then verify the history.
-        Identity::of_provider(*role, name, project)
-            .and_then(|it| if is_auditor && project.is_none() { it.into_auditor() } else { Ok(it) })
-            .map_err(|error| TokenError::Identity { error })
+        let role = if project.is_some() { role.calls_as() } else { *role };
+        Identity::of_provider(role, name, project).map_err(|error| TokenError::Identity { error })
     }
 }
 

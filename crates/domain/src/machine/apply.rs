@@ -6,7 +6,8 @@ use crate::machine::{
 use crate::model::ids::{CommandId, NodeId, RestorationId, RolloutId};
 use crate::model::order::Terms;
 use crate::model::rollout::{RolloutPlan, RolloutSpec};
-use crate::model::{Refused, Rejection, Revision, Timestamp};
+use crate::model::{ErrorKind, RequestError};
+use crate::model::{Revision, Timestamp};
 
 impl State {
     /// Decides a command and folds its events. Idempotent: a retry returns the first outcome and no
@@ -30,10 +31,10 @@ impl State {
                 self.place_nodes(command, misplaced, &mut sealed);
                 (Ok(self.accepted(&sealed)), sealed)
             }
-            Err(refused) => (Err(refused), Vec::new()),
+            Err(refused) => (Err(refused.decided()), Vec::new()),
         };
         self.remember(command.id, command.fingerprint, &outcome);
-        (outcome.map_err(|it| it.rejection), events)
+        (outcome, events)
     }
 
     /// Keeps a command's outcome for its retries.
@@ -41,7 +42,7 @@ impl State {
         &mut self,
         id: CommandId,
         fingerprint: u64,
-        outcome: &Result<Accepted, Refused>,
+        outcome: &Result<Accepted, RequestError>,
     ) {
         let forgotten_upto = self.outcomes.remember(id, fingerprint, self.now, outcome);
         self.outcomes_forgotten_upto = self.outcomes_forgotten_upto.max(forgotten_upto);
@@ -76,10 +77,10 @@ impl State {
 
     /// A missing outcome proves that a command was never applied only if no outcome recorded since
     /// its first send has been evicted.
-    fn refuse_late_repeat(&self, command: &Command) -> Result<(), Refused> {
+    fn refuse_late_repeat(&self, command: &Command) -> Result<(), RequestError> {
         match command.first_sent_at.zip(self.outcomes_forgotten_upto) {
             Some((sent, forgotten)) if sent <= forgotten => {
-                Err(Rejection::OutcomeForgotten { command_id: command.id }.into())
+                Err(ErrorKind::OutcomeForgotten { command_id: command.id }.into())
             }
             Some(_) | None => Ok(()),
         }
@@ -89,16 +90,8 @@ impl State {
     ///
     /// # Errors
     /// The rejection that the command would get now.
-    pub fn check(&self, command: &Command) -> Result<(), Rejection> {
-        self.try_command(command).map_err(|it| it.rejection)
-    }
-
-    /// [`Self::check`], with the cause of a refusal.
-    ///
-    /// # Errors
-    /// The refusal that the command would get now.
-    pub fn try_command(&self, command: &Command) -> Result<(), Refused> {
-        decide::decide(self, command).map(drop)
+    pub fn check(&self, command: &Command) -> Result<(), RequestError> {
+        decide::decide(self, command).map(drop).map_err(RequestError::decided)
     }
 
     fn accepted(&self, events: &[SealedEvent]) -> Accepted {
@@ -123,7 +116,7 @@ impl State {
         nodes: &[NodeId],
         image_bytes: Option<u64>,
         terms: &Terms,
-    ) -> Result<RolloutPlan, Rejection> {
+    ) -> Result<RolloutPlan, RequestError> {
         decide::rollout::plan(self, spec, nodes, image_bytes, terms)
     }
 

@@ -10,10 +10,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::machine::Subject;
 use crate::model::ids::CommandId;
-use crate::model::{Details, Refused, Rejection, Revision, Timestamp};
+use crate::model::{Details, Revision, Timestamp};
+use crate::model::{ErrorKind, RequestError};
 
 /// The first, and only, outcome of a command.
-pub type Outcome = Result<Accepted, Rejection>;
+pub type Outcome = Result<Accepted, RequestError>;
 
 /// A command that was accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +41,7 @@ struct Remembered {
     fingerprint: u64,
     at: Timestamp,
     /// Rejections are rare, and several times as large.
-    outcome: Result<Accepted, Arc<Rejection>>,
+    outcome: Result<Accepted, Arc<ErrorKind>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     details: Option<Box<Details>>,
 }
@@ -123,15 +124,16 @@ impl Outcomes {
         &self,
         command_id: CommandId,
         fingerprint: u64,
-    ) -> Option<Result<Accepted, Refused>> {
+    ) -> Option<Result<Accepted, RequestError>> {
         let places = self.places.get_or_init(|| OutcomeIndex::of(&self.oldest_first));
         let mut candidates = places.candidates(command_id).map(|place| &self.oldest_first[place]);
         let first = candidates.find(|candidate| candidate.command_id == command_id)?;
         if first.fingerprint != fingerprint {
-            return Some(Err(Rejection::CommandIdReused { command_id }.into()));
+            return Some(Err(ErrorKind::CommandIdReused { command_id }.into()));
         }
-        let refused =
-            |it| Refused { rejection: Arc::unwrap_or_clone(it), details: first.details.clone() };
+        let refused = |kind| {
+            RequestError::from_parts(Arc::unwrap_or_clone(kind), first.details.clone()).decided()
+        };
         Some(first.outcome.clone().map_err(refused))
     }
 
@@ -147,14 +149,18 @@ impl Outcomes {
         command_id: CommandId,
         fingerprint: u64,
         now: Timestamp,
-        outcome: &Result<Accepted, Refused>,
+        outcome: &Result<Accepted, RequestError>,
     ) -> Option<Timestamp> {
+        let (outcome, details) = match outcome.clone().map_err(RequestError::into_parts) {
+            Ok(accepted) => (Ok(accepted), None),
+            Err((kind, details)) => (Err(Arc::new(kind)), details),
+        };
         self.oldest_first.push_back(Remembered {
             command_id,
             fingerprint,
             at: now,
-            outcome: outcome.clone().map_err(|it| Arc::new(it.rejection)),
-            details: outcome.as_ref().err().and_then(|it| it.details.clone()),
+            outcome,
+            details,
         });
         let (mut forgotten, mut forgotten_upto) = (0, None);
         while let Some(oldest) = self.oldest_first.front()
@@ -200,7 +206,7 @@ mod tests {
         CommandId::new(Uuid::from_u128(number.into()))
     }
 
-    fn accepted(revision: u64) -> Result<Accepted, Refused> {
+    fn accepted(revision: u64) -> Result<Accepted, RequestError> {
         Ok(Accepted { revision: Revision(revision), subject: None, version: 0 })
     }
 

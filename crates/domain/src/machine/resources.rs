@@ -6,7 +6,8 @@ use uuid::Uuid;
 use crate::machine::EventRecord;
 use crate::model::ids::NodeId;
 use crate::model::resource::{Edit, Resource, Spec};
-use crate::model::{Cause, Invalid, Refused, Rejection};
+use crate::model::{Cause, Invalid};
+use crate::model::{ErrorKind, RequestError};
 
 /// All resources of one kind.
 #[derive(Debug, Clone)]
@@ -121,7 +122,7 @@ impl<S: Spec> Resources<S> {
     }
 
     /// Validates an edit by the rules common to all kinds, and returns whether it changes anything.
-    pub(crate) fn check(&self, edit: &Edit<S>) -> Result<bool, Refused> {
+    pub(crate) fn check(&self, edit: &Edit<S>) -> Result<bool, RequestError> {
         match edit {
             Edit::Create { id, spec } => self.check_new(*id, spec).map(|()| true),
             Edit::Update { id, expected_version, spec } => {
@@ -132,19 +133,18 @@ impl<S: Spec> Resources<S> {
     }
 
     /// The resource with this id, or `NotFound`.
-    pub(crate) fn existing(&self, id: S::Id) -> Result<&Resource<S>, Rejection> {
-        let missing =
-            || Rejection::NotFound { kind: S::KIND.to_owned(), reference: id.to_string() };
+    pub(crate) fn existing(&self, id: S::Id) -> Result<&Resource<S>, RequestError> {
+        let missing = || RequestError::not_found(S::KIND, &id.to_string());
         self.get(id).ok_or_else(missing)
     }
 
     /// Checks that a new resource's id and keys are unused.
-    pub(crate) fn check_new(&self, id: S::Id, spec: &S) -> Result<(), Refused> {
+    pub(crate) fn check_new(&self, id: S::Id, spec: &S) -> Result<(), RequestError> {
         if self.version_of(id) > 0 {
             let holder = format!("another {}; ids are not reused", S::KIND);
-            return Err(Refused::new(taken("id", id.to_string(), holder), Cause::IdUsed));
+            return Err(RequestError::new(taken("id", id.to_string(), holder), Cause::IdUsed));
         }
-        Ok(self.check_keys(id, spec)?)
+        self.check_keys(id, spec)
     }
 
     /// Returns whether an update changes anything. Rejects a version conflict, a move to another
@@ -154,11 +154,13 @@ impl<S: Spec> Resources<S> {
         id: S::Id,
         expected: Option<u64>,
         spec: &S,
-    ) -> Result<bool, Rejection> {
+    ) -> Result<bool, RequestError> {
         let before = self.existing(id)?;
         if let Some(expected) = expected.filter(|expected| *expected != before.version) {
             let node = format!("{} {id}", S::KIND);
-            return Err(Rejection::VersionConflict { node, expected, current: before.version });
+            return Err(
+                ErrorKind::VersionConflict { node, expected, current: before.version }.into()
+            );
         }
         if let Some(node) = spec.node().filter(|node| before.spec.node() != Some(*node)) {
             let reason = format!("is another node; make another {} for that", S::KIND);
@@ -168,7 +170,7 @@ impl<S: Spec> Resources<S> {
         Ok(before.spec != *spec)
     }
 
-    fn check_keys(&self, id: S::Id, spec: &S) -> Result<(), Rejection> {
+    fn check_keys(&self, id: S::Id, spec: &S) -> Result<(), RequestError> {
         for key in spec.keys() {
             let Some(other) = self.find(&key).filter(|other| other.id != id) else { continue };
             let (field, value) = S::told(&key);
@@ -180,8 +182,8 @@ impl<S: Spec> Resources<S> {
     }
 }
 
-fn taken(field: &str, value: String, holder: String) -> Rejection {
-    Rejection::AlreadyExists { field: field.to_owned(), value, holder }
+fn taken(field: &str, value: String, holder: String) -> RequestError {
+    ErrorKind::AlreadyExists { field: field.to_owned(), value, holder }.into()
 }
 
 pub(crate) fn copy_entry<K: Ord + Clone, V: Clone>(

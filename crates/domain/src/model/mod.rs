@@ -2,17 +2,16 @@
 
 pub mod allocation;
 pub mod baseline;
-mod cause;
 pub mod chassis;
 pub mod cleaning;
 pub mod conductor;
 pub mod disks;
 pub mod erasure;
+mod error;
 mod feature;
 pub mod firmware_values;
 pub mod ids;
 pub mod inspection;
-mod invalid;
 pub(crate) mod json;
 pub mod json_limits;
 pub mod kexec;
@@ -26,9 +25,6 @@ pub mod portgroup;
 mod problem;
 pub mod progress;
 mod reason;
-mod refused;
-pub(crate) mod rejection;
-mod remedy;
 pub mod resource;
 mod revision;
 pub mod rollout;
@@ -43,15 +39,13 @@ pub mod url_secrets;
 pub mod volume;
 mod warning;
 
-pub use self::cause::Cause;
+pub use self::error::{
+    Category, Cause, Details, ErrorCode, ErrorKind, Invalid, Remedy, RequestError,
+};
+pub(crate) use self::error::{HAS_ALLOCATION, describe_group};
 pub use self::feature::FeatureLevel;
-pub(crate) use self::invalid::HAS_ALLOCATION;
-pub use self::invalid::Invalid;
 pub use self::problem::Problem;
 pub use self::reason::Reason;
-pub use self::refused::{Details, Refused};
-pub use self::rejection::Rejection;
-pub use self::remedy::Remedy;
 pub use self::revision::{EventHash, Revision};
 pub use self::timestamp::Timestamp;
 pub use self::warning::Topic;

@@ -171,7 +171,7 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
     let Some(owner) = state.owner(node) else {
         let what = format!(
             "a conductor of {} with hardware type `{}` to be online and not draining",
-            crate::model::rejection::describe_group(&node.spec.conductor_group),
+            crate::model::describe_group(&node.spec.conductor_group),
             node.spec.driver
         );
         return Some(WaitingOn { what, since, until: None });
@@ -200,7 +200,7 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
             until: Some(request.until),
         },
         Effect::MoveNetwork { network, .. } => WaitingOn {
-            what: Step::switch_to(network).waits_for().to_owned(),
+            what: Step::MoveNetwork(network).waits_for().to_owned(),
             since: node.updated_at,
             until: None,
         },

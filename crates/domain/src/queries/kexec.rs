@@ -2,7 +2,7 @@
 
 use crate::machine::State;
 use crate::model::kexec::KexecPhase;
-use crate::model::node::{BootMode, BootRequest, Node, Plan, Step, StepKind};
+use crate::model::node::{BootMode, BootRequest, Node, Plan, Step};
 
 /// The only plug-in step that is known to leave the firmware alone.
 const INJECT_FILES: &str = "inject_files";
@@ -102,9 +102,9 @@ fn of_step(step: &Step) -> Option<FirmwareBoot> {
     let is_plugin = step.requested().is_some_and(|it| it.step != INJECT_FILES);
     if step.network().is_some() {
         Some(FirmwareBoot::TenantNetwork)
-    } else if matches!(step.kind(), StepKind::PowerOff(_)) {
+    } else if matches!(step, Step::PowerOff(_)) {
         Some(FirmwareBoot::NoAgent)
-    } else if is_plugin || matches!(step.kind(), StepKind::Firmware(_) | StepKind::RunPlaybook) {
+    } else if is_plugin || matches!(step, Step::Firmware(_) | Step::RunPlaybook) {
         Some(FirmwareBoot::Step(step.to_string()))
     } else {
         None

@@ -22,7 +22,8 @@ use crate::model::survey::{
     DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Relocation, Shortfall, Source, Survey,
     Work, plan,
 };
-use crate::model::{Cause, Invalid, Problem, Reason, Refused, Rejection};
+use crate::model::{Cause, Invalid, Problem, Reason};
+use crate::model::{ErrorKind, RequestError};
 
 /// The mark of [`without_fates`]. It is no hexadecimal digit.
 const UNVERIFIED: char = 'u';
@@ -81,7 +82,7 @@ pub fn are_facts_of(facts: &str, node: NodeId) -> bool {
 ///
 /// # Errors
 /// The command's rejection.
-pub fn preview(state: &State, command: &Command) -> Result<Preview, Refused> {
+pub fn preview(state: &State, command: &Command) -> Result<Preview, RequestError> {
     let resets_root = command.body.terms().is_some_and(|it| !it.keeps(Part::RootDisk));
     of_events(state, &decide(state, command)?, resets_root)
 }
@@ -95,7 +96,7 @@ pub fn preview_turn(
     spec: &RolloutSpec,
     terms: &Terms,
     node: NodeId,
-) -> Result<Preview, Refused> {
+) -> Result<Preview, RequestError> {
     let origin = (PlanId::new(Uuid::nil()), RolloutId::new(Uuid::nil()));
     if let Some(options) = terms.rollout.as_deref().filter(|_| spec.runs_runbooks()) {
         return preview_runbook(state, origin, spec, options, node);
@@ -119,8 +120,8 @@ fn preview_runbook(
     spec: &RolloutSpec,
     options: &RolloutOptions,
     id: NodeId,
-) -> Result<Preview, Refused> {
-    let missing = || Rejection::NotFound { kind: "node".to_owned(), reference: id.to_string() };
+) -> Result<Preview, RequestError> {
+    let missing = || RequestError::not_found("node", &id.to_string());
     let node = state.node(id).ok_or_else(missing)?;
     let skipped = |reason| Invalid::new("node", &node.label(), format!("is skipped: {reason}"));
     options.check()?;
@@ -139,7 +140,7 @@ fn of_events(
     state: &State,
     events: &[(Subject, Event)],
     resets_root: bool,
-) -> Result<Preview, Refused> {
+) -> Result<Preview, RequestError> {
     let (before, after) = state.dry_run(events)?;
     let node = after.node(before.id).unwrap_or(before);
     let plans = plans_of(&after, node);
@@ -188,24 +189,24 @@ fn of_events(
 /// Binds `terms` to the `facts` of an earlier preview of `command`. `decide`
 /// then rejects the order if the facts have changed, or if the node changes before it is applied.
 pub fn bind(state: &State, command: &Command, facts: &str, terms: &mut Terms) {
-    let mut refused = match confirm(state, command, facts) {
+    let (kind, mut details) = match confirm(state, command, facts) {
         Ok(expectation) => return terms.expectation = Some(expectation),
-        Err(refused) => refused,
+        Err(refused) => refused.into_parts(),
     };
-    terms.preview_refusal = Some(if let Rejection::Invalid(invalid) = refused.rejection {
+    terms.preview_refusal = Some(if let ErrorKind::Invalid(invalid) = kind {
         invalid
     } else {
         // `decide` normally repeats the rejection, before it looks at the terms.
-        refused.details = Some(Box::new(Cause::PreviewOutdated.into()));
+        details = Some(Box::new(Cause::PreviewOutdated.into()));
         let reason = format!(
-            "has changed since the order was refused ({refused}). Nothing was done; preview it again"
+            "has changed since the order was refused ({kind}). Nothing was done; preview it again"
         );
         Invalid::new("node", "", reason)
     });
-    terms.preview_details = refused.details;
+    terms.preview_details = details;
 }
 
-fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation, Refused> {
+fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation, RequestError> {
     let current = preview(state, command)?;
     // The last digest may be omitted, so that the order may have another image or other steps.
     if !(4..=5).contains(&facts.split('-').count()) {
@@ -218,14 +219,14 @@ fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation,
         if current.reads_local_file() && current.digest.is_none() {
             invalid.reason += UNREAD_FILE;
         }
-        Refused::of_node(&current.node.label(), Cause::PreviewOutdated, invalid.reason)
+        RequestError::of_node(&current.node.label(), Cause::PreviewOutdated, invalid.reason)
     })?;
     let mut expectation = expectation::read(state, &decide(state, command)?, &current.facts)?;
     if let Some(previewed) = current.previewed.filter(|_| !facts.contains(UNVERIFIED)) {
         if previewed.source == Source::PythonAgent {
             let refuse = |it: Problem| {
                 let reason = format!("would fail with {}: {}", it.reason.as_str(), it.message);
-                Refused::of_node(&current.node.label(), it.reason, reason)
+                RequestError::of_node(&current.node.label(), it.reason, reason)
             };
             previewed.check_for_python_agent().map_err(refuse)?;
         }

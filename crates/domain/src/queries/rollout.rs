@@ -7,7 +7,7 @@ use crate::machine::State;
 use crate::machine::rules::rollout::{DueCheck, due_check, label_of};
 use crate::model::baseline::{Baseline, Drift};
 use crate::model::ids::{ConductorId, NodeId, RolloutId};
-use crate::model::node::{FirmwareStep, Node, PowerState, RequestedStep, Step, StepKind};
+use crate::model::node::{FirmwareStep, Node, PowerState, RequestedStep, Step};
 use crate::model::rollout::{Rollout, RolloutOptions, Standing};
 use crate::queries::effects::{self, WaitingOn};
 
@@ -48,9 +48,7 @@ pub fn restarts<'a>(
         let step = Step::asked_for(step.clone());
         let resets_bios =
             step.asked().map(FirmwareStep::read) == Some(Ok(Some(FirmwareStep::ResetBios)));
-        step.needs_agent()
-            || resets_bios
-            || matches!(step.kind(), StepKind::Reboot(_) | StepKind::PowerOff(_))
+        step.needs_agent() || resets_bios || matches!(step, Step::Reboot(_) | Step::PowerOff(_))
     };
     let runbooks = options.iter().flat_map(|it| &it.runbooks);
     let runbooks: Vec<_> = runbooks

@@ -77,11 +77,12 @@ fn allocate(world: &mut World, count: u64, options: &str) -> String {
     if let Err(rejection) = world.send(request(world, count, options)) {
         assert_eq!(all(world), before);
         let command = world.commands.last().unwrap();
-        let refused = world.state.try_command(command).unwrap_err();
-        return refused.details.map_or_else(
-            || rejection.to_string(),
-            |it| format!("{} leaves {}", it.fields["condition"], it.fields["found"]),
-        );
+        let refused = world.state.check(command).unwrap_err();
+        let fields = refused.metadata();
+        return match fields.get("condition") {
+            Some(condition) => format!("{condition} leaves {}", fields["found"]),
+            None => rejection.to_string(),
+        };
     }
     let new =
         world.state.nodes().filter(|it| it.allocation.is_some_and(|id| !before.contains(&id)));

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::allocation::{AllocationOutcome, AllocationSpec};
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::node::{FieldChange, JsonMap, NodeSpec, ProvisionState};
-use bessemer_domain::{CommandBody, Rejection, State};
+use bessemer_domain::{CommandBody, State};
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -53,11 +54,11 @@ fn allocate_for(world: &mut World, number: u128, owner: &str) -> Option<NodeId> 
     world.state.allocation(allocation).unwrap().outcome.node()
 }
 
-fn delete(world: &mut World, number: u128) -> Result<(), Rejection> {
+fn delete(world: &mut World, number: u128) -> Result<(), ErrorKind> {
     world.send(CommandBody::DeleteAllocation { allocation: allocation(number) }).map(drop)
 }
 
-fn backfill(world: &mut World, number: u128, of: NodeId) -> Result<(), Rejection> {
+fn backfill(world: &mut World, number: u128, of: NodeId) -> Result<(), ErrorKind> {
     let (allocation, spec) = (allocation(number), Box::new(AllocationSpec::default()));
     world.send(CommandBody::CreateAllocation { allocation, spec, node: Some(of) }).map(drop)
 }
@@ -99,7 +100,7 @@ fn undeploy_deletes_allocation_and_delete_is_refused_while_active() {
     world.subject = node(0);
     world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
     world.settle();
-    assert!(matches!(delete(&mut world, 1), Err(Rejection::IllegalTransition { .. })));
+    assert!(matches!(delete(&mut world, 1), Err(ErrorKind::IllegalTransition { .. })));
     world.verb(ProvisionVerb::Undeploy).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Available);
@@ -198,8 +199,8 @@ fn rename_keeps_allocation_names_unique() {
     };
     rename(1, "web", Some(1)).unwrap();
     rename(1, "web", None).unwrap();
-    assert!(matches!(rename(2, "web", None), Err(Rejection::AlreadyExists { .. })));
-    assert!(matches!(rename(1, "db", Some(1)), Err(Rejection::VersionConflict { .. })));
+    assert!(matches!(rename(2, "web", None), Err(ErrorKind::AlreadyExists { .. })));
+    assert!(matches!(rename(1, "db", Some(1)), Err(ErrorKind::VersionConflict { .. })));
     rename(1, "db", Some(2)).unwrap();
     rename(2, "web", None).unwrap();
     let node_of = |named| world.state.allocation_by_name(&name(named)).unwrap().outcome.node();

@@ -1,13 +1,14 @@
 //! Chassis, and the nodes in them.
 
+use bessemer_domain::CommandBody;
+use bessemer_domain::ErrorKind;
 use bessemer_domain::model::chassis::ChassisSpec;
 use bessemer_domain::model::ids::ChassisId;
 use bessemer_domain::model::node::FieldChange;
 use bessemer_domain::model::resource::Edit;
-use bessemer_domain::{CommandBody, Outcome, Rejection};
 use uuid::Uuid;
 
-use crate::world::{World, node_id};
+use crate::world::{Outcome, World, node_id};
 
 fn id(number: u128) -> ChassisId {
     ChassisId::new(Uuid::from_u128(number))
@@ -19,7 +20,7 @@ fn put_into(world: &mut World, chassis: Option<ChassisId>) -> Outcome {
 }
 
 fn field_of(outcome: Outcome) -> String {
-    let Rejection::Invalid(invalid) = outcome.unwrap_err() else { panic!("not `Invalid`") };
+    let ErrorKind::Invalid(invalid) = outcome.unwrap_err() else { panic!("not `Invalid`") };
     invalid.field
 }
 

@@ -1,10 +1,10 @@
 //! The checkpoints of running steps.
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::model::node::{Step, StepReport};
 use bessemer_domain::model::progress::Checkpoint;
-use bessemer_domain::{CommandBody, Outcome};
 
-use crate::world::{World, deployment, node_id};
+use crate::world::{Outcome, World, deployment, node_id};
 
 fn record(world: &mut World, name: &str) -> Outcome {
     let (plan, index, _) = world.node().current_step().unwrap();

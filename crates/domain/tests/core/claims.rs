@@ -1,9 +1,10 @@
 //! How a node moves between conductors: release, takeover and a new claim.
 
+use bessemer_domain::CommandBody;
+use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
 use bessemer_domain::model::node::{Step, StepReport, StepStatus};
 use bessemer_domain::queries::effects::{Effect, waiting_on};
-use bessemer_domain::{CommandBody, Rejection};
 use uuid::Uuid;
 
 use crate::world::{World, deployment, node_id};
@@ -35,7 +36,7 @@ fn claim_waits_for_release_by_online_conductor() {
     };
     // A BMC does not check epochs, so two live claims would let two conductors control the machine.
     assert_eq!(world.effect_of(&name, number), None);
-    assert!(matches!(world.send(claim.clone()), Err(Rejection::StillClaimed { .. })));
+    assert!(matches!(world.send(claim.clone()), Err(ErrorKind::StillClaimed { .. })));
     let waiting = waiting_on(&world.state, world.node()).unwrap();
     assert_eq!(waiting.what, format!("conductor c1 to hand it over to {name}"));
 
@@ -45,7 +46,7 @@ fn claim_waits_for_release_by_online_conductor() {
     let late = CommandBody::ReleaseNode { node: node_id(), epoch };
     assert_eq!(
         world.send(late).unwrap_err(),
-        Rejection::StaleEpoch { given: epoch, held: epoch + 1 }
+        ErrorKind::StaleEpoch { given: epoch, held: epoch + 1 }
     );
     assert_eq!(world.effect_of(&name, number), Some(Effect::Claim));
     world.expect(claim);
@@ -86,7 +87,7 @@ fn takeover_resumes_step_of_expired_conductor() {
         report: StepReport::Failed { reason: "X".to_owned(), message: "y".to_owned() },
     };
     let refused = world.send(stale).unwrap_err();
-    assert_eq!(refused, Rejection::StaleEpoch { given: epoch, held: epoch + 1 });
+    assert_eq!(refused, ErrorKind::StaleEpoch { given: epoch, held: epoch + 1 });
 
     world.report(StepReport::Started);
     let (.., planned) = world.node().current_step().unwrap();

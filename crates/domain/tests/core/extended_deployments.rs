@@ -1,13 +1,13 @@
 //! Deployments that need feature level 5.
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     BootcOptions, ConfigDrive, ConfigDriveFile, DeploymentSpec, ImageDownloadSource, ImageInput,
     ImageSpec, JsonMap, RequestedStep, RootFilesystem, Step,
 };
-use bessemer_domain::{CommandBody, Outcome};
 
-use crate::world::{World, bootc, custom_agent, deployment, node_id, ramdisk, requested};
+use crate::world::{Outcome, World, bootc, custom_agent, deployment, node_id, ramdisk, requested};
 
 fn deploy(spec: DeploymentSpec) -> ProvisionVerb {
     ProvisionVerb::Deploy(Box::new(spec))

@@ -1,12 +1,13 @@
 //! Node fields that forbid verbs, or that can change only in some states.
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{FieldChange, NodeSpec, ProvisionState, Step, Trait};
-use bessemer_domain::{CommandBody, Outcome, Rejection, State};
+use bessemer_domain::{CommandBody, State};
 use uuid::Uuid;
 
-use crate::world::{World, deployment, node_id};
+use crate::world::{Outcome, World, deployment, node_id};
 
 fn update(world: &mut World, changes: Vec<FieldChange>) -> Outcome {
     world.send(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes })
@@ -14,7 +15,7 @@ fn update(world: &mut World, changes: Vec<FieldChange>) -> Outcome {
 
 fn refused_field(outcome: Outcome) -> String {
     match outcome.unwrap_err() {
-        Rejection::Invalid(invalid) => invalid.field,
+        ErrorKind::Invalid(invalid) => invalid.field,
         other => panic!("{other}"),
     }
 }
@@ -36,7 +37,7 @@ fn protected_node_rejects_undeploy_rebuild_and_delete() {
         world.send(delete),
     ] {
         let refused = outcome.unwrap_err();
-        assert!(matches!(refused, Rejection::Protected { .. }), "{refused}");
+        assert!(matches!(refused, ErrorKind::Protected { .. }), "{refused}");
         assert!(refused.to_string().contains("is protected (the database)"), "{refused}");
     }
     update(&mut world, vec![FieldChange::Protected(false)]).unwrap();
@@ -86,7 +87,7 @@ fn driver_info_update_is_refused_while_busy_except_in_inspect_wait() {
     let mut world = World::new();
     world.verb(ProvisionVerb::Manage).unwrap();
     let refused = update(&mut world, address("a")).unwrap_err();
-    assert!(matches!(refused, Rejection::Busy { .. }), "{refused}");
+    assert!(matches!(refused, ErrorKind::Busy { .. }), "{refused}");
     world.settle();
     world.verb(ProvisionVerb::Inspect).unwrap();
     world.begin(Step::PrepareInspection);

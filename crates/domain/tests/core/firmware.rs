@@ -6,10 +6,10 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::observation::{Observation, updated_note};
 use bessemer_domain::queries::effects::{Effect, waiting_on};
-use bessemer_domain::{CommandBody, Event, Outcome};
+use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
 
-use crate::world::{World, firmware, node_id, requested};
+use crate::world::{Outcome, World, firmware, node_id, requested};
 
 fn factory_reset() -> Step {
     Step::asked_for(requested("bios.factory_reset", 50))

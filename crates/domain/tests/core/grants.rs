@@ -1,16 +1,16 @@
 //! The deploy interfaces, steps and sources that a project may use.
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{DeploymentSpec, FieldChange, RequestedStep, Step};
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::model::site::settings::definition;
 use bessemer_domain::model::template::TemplateKind;
 use bessemer_domain::queries::access::check_change;
-use bessemer_domain::{CommandBody, Outcome};
 use serde_json::json;
 
 use crate::templates::{create, spec};
-use crate::world::{World, anaconda, bootc, deployment, ramdisk, requested};
+use crate::world::{Outcome, World, anaconda, bootc, deployment, ramdisk, requested};
 
 fn grant(world: &mut World, key: &str, value: &str) -> Outcome {
     let values = [(format!("projects.{key}"), Some(value.to_owned()))].into();

@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::model::site::{Reboot, SiteCommand};
-use bessemer_domain::{CommandBody, Outcome};
 
-use crate::world::World;
+use crate::world::{Outcome, World};
 
 fn address(last: u8) -> IpAddr {
     [10, 0, 0, last].into()

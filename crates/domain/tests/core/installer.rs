@@ -1,11 +1,12 @@
 //! Installers: which reports are accepted, how duplicates are handled, and which disks an installer
 //! may use.
 
+use bessemer_domain::CommandBody;
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{InstallerStatus, ProvisionState, Step, StepReport};
-use bessemer_domain::{CommandBody, Outcome, Rejection};
 
-use crate::world::{World, anaconda, ipmi_node_id};
+use crate::world::{Outcome, World, anaconda, ipmi_node_id};
 
 fn report_status(world: &mut World, token: &str, status: InstallerStatus) -> Outcome {
     let (token_digest, message) = (token.to_owned(), format!("{status:?}"));
@@ -23,13 +24,13 @@ fn installing() -> World {
 fn installer_reports_require_kickstart_token_and_are_idempotent() {
     let mut world = World::with_ipmi();
     let early = report_status(&mut world, "a", InstallerStatus::Fetched).unwrap_err();
-    assert!(matches!(early, Rejection::AgentNotExpected { .. }), "{early}");
+    assert!(matches!(early, ErrorKind::AgentNotExpected { .. }), "{early}");
 
     let mut world = installing();
     assert_eq!(world.node().provision.state, ProvisionState::WaitCallBack);
     let assert_refused = |world: &mut World, token, status| {
         let refused = report_status(world, token, status).unwrap_err();
-        assert!(matches!(refused, Rejection::AgentAlreadyBound { .. }), "{refused}");
+        assert!(matches!(refused, ErrorKind::AgentAlreadyBound { .. }), "{refused}");
     };
     assert_refused(&mut world, "a", InstallerStatus::End);
     report_status(&mut world, "a", InstallerStatus::Fetched).unwrap();

@@ -11,11 +11,11 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::queries::kexec::{self, FirmwareBoot, Start};
 use bessemer_domain::queries::preview::{Preview, preview};
-use bessemer_domain::{Command, CommandBody, Outcome, Timestamp};
+use bessemer_domain::{Command, CommandBody, Timestamp};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::world::{World, bootc, deployment, node_id, ramdisk, requested};
+use crate::world::{Outcome, World, bootc, deployment, node_id, ramdisk, requested};
 
 fn with_drive(spec: DeploymentSpec) -> DeploymentSpec {
     DeploymentSpec { config_drive: Some(ConfigDrive::default()), ..spec }

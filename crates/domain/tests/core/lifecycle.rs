@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::world::{World, deployment, inventory, mirror, node_id, raw_over_http, resolved};
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{
@@ -10,7 +11,7 @@ use bessemer_domain::model::node::{
     StepReport, StepResult,
 };
 use bessemer_domain::queries::effects::{Effect, waiting_on};
-use bessemer_domain::{Command, CommandBody, Event, Rejection, State, Timestamp};
+use bessemer_domain::{Command, CommandBody, Event, State, Timestamp};
 use serde_json::json;
 use uuid::{Uuid, Variant};
 
@@ -333,12 +334,12 @@ fn bind_agent_issues_one_token_per_boot() {
         held_digest: held.map(ToOwned::to_owned),
     };
     let refused = world.send(bind("t0", None)).unwrap_err();
-    assert!(matches!(refused, Rejection::AgentNotExpected { .. }));
+    assert!(matches!(refused, ErrorKind::AgentNotExpected { .. }));
     deploy(&mut world);
     world.begin(Step::Deploy);
     world.send(bind("t1", None)).unwrap();
-    assert!(matches!(world.send(bind("t2", None)), Err(Rejection::AgentAlreadyBound { .. })));
-    assert!(matches!(world.send(bind("t2", Some("t0"))), Err(Rejection::AgentAlreadyBound { .. })));
+    assert!(matches!(world.send(bind("t2", None)), Err(ErrorKind::AgentAlreadyBound { .. })));
+    assert!(matches!(world.send(bind("t2", Some("t0"))), Err(ErrorKind::AgentAlreadyBound { .. })));
     world.send(bind("t2", Some("t1"))).unwrap();
     let epoch = world.node().epoch();
     world.expect(CommandBody::ResetAgent { node: node_id(), epoch });
@@ -364,7 +365,7 @@ fn updates_of_different_keys_are_merged() {
         expected_version: Some(version - 1),
         changes: vec![FieldChange::Description("x".to_owned())],
     };
-    assert!(matches!(world.send(stale), Err(Rejection::VersionConflict { .. })));
+    assert!(matches!(world.send(stale), Err(ErrorKind::VersionConflict { .. })));
 }
 
 #[test]
@@ -406,7 +407,7 @@ fn command_id_reused_for_another_request_is_rejected() {
     };
     world.state.apply(&command(1, PowerTarget::On)).0.unwrap();
     let (outcome, events) = world.state.apply(&command(2, PowerTarget::Off));
-    assert!(matches!(outcome, Err(Rejection::CommandIdReused { .. })));
+    assert!(matches!(outcome.unwrap_err().kind(), ErrorKind::CommandIdReused { .. }));
     assert!(events.is_empty());
 }
 

@@ -1,14 +1,15 @@
 //! Indicator and virtual media requests, mixed with power requests and plans. Requests run in
 //! order, and no user inherits another user's virtual media.
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     BootOnce, IndicatorState, ManagementChange, ManagementRequest, PowerTarget,
 };
 use bessemer_domain::queries::effects::{Effect, waiting_on};
-use bessemer_domain::{CommandBody, Event, Outcome, Rejection};
+use bessemer_domain::{CommandBody, Event};
 
-use crate::world::{World, deployment, ipmi_node_id, ramdisk};
+use crate::world::{Outcome, World, deployment, ipmi_node_id, ramdisk};
 
 const URL: &str = "http://images/data.iso";
 
@@ -125,7 +126,7 @@ fn set_indicator_works_in_maintenance() {
 #[test]
 fn invalid_request_is_refused_with_a_reason() {
     let refusal = |mut world: World, change| set_management(&mut world, change).unwrap_err();
-    assert!(matches!(refusal(World::deploying(deployment()), BLINK), Rejection::Busy { .. }));
+    assert!(matches!(refusal(World::deploying(deployment()), BLINK), ErrorKind::Busy { .. }));
     let mut ipmi = World::with_ipmi();
     ipmi.subject = ipmi_node_id();
     let from = |url: &str| ManagementChange::VirtualMedia(Some(url.to_owned()));

@@ -1,5 +1,6 @@
 //! An order is bound to its machine, disks and content.
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::disks::selected;
@@ -12,13 +13,12 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::queries::lookup::{self, Evidence, Lookup};
 use bessemer_domain::queries::readiness;
-use bessemer_domain::{CommandBody, Outcome};
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::previews::previewed_rebuild;
 use crate::standby::{bind, deploy, fail, provided};
-use crate::world::{World, deployment, node_id};
+use crate::world::{Outcome, World, deployment, node_id};
 
 pub(crate) fn observe(world: &mut World, observation: Observation) {
     world.expect(CommandBody::Observe {

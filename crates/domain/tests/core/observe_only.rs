@@ -1,5 +1,6 @@
 //! Nodes whose machines another system controls.
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::observe_only::KEY;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
@@ -7,13 +8,12 @@ use bessemer_domain::model::node::{
     BootOnce, FieldChange, ManagementChange, PowerState, PowerTarget, ProvisionState, Step,
 };
 use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::{CommandBody, Outcome};
 use serde_json::Value;
 use uuid::Uuid;
 
 use crate::management::{attach, set_management};
 use crate::occupants::{release, restore};
-use crate::world::{World, deployment, node_id};
+use crate::world::{Outcome, World, deployment, node_id};
 
 fn key(value: impl Into<Value>) -> FieldChange {
     FieldChange::DriverInfoKey(KEY.to_owned(), Some(value.into()))

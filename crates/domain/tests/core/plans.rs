@@ -1,5 +1,7 @@
 //! The steps of a deployment, which depend only on the request.
 
+use bessemer_domain::CommandBody;
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::PlanId;
 use bessemer_domain::model::node::{
@@ -7,7 +9,6 @@ use bessemer_domain::model::node::{
     FieldChange, ImageSpec, KernelAndRamdisk, Plan, PowerState, ProvisionState, RequestedStep,
     Step, StepReport,
 };
-use bessemer_domain::{CommandBody, Rejection};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -331,7 +332,7 @@ fn ramdisk_deploy_completes_at_power_on_and_accepts_no_agent() {
         token_digest: "ab".repeat(32),
         held_digest: None,
     };
-    assert!(matches!(world.send(bind), Err(Rejection::AgentNotExpected { .. })));
+    assert!(matches!(world.send(bind), Err(ErrorKind::AgentNotExpected { .. })));
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     assert_eq!(world.node().power.state, Some(PowerState::On));
@@ -383,6 +384,6 @@ fn cleaning_runs_plugin_steps() {
     assert_eq!(world.node().provision.state, ProvisionState::Manageable);
 
     let refused = world.verb(ProvisionVerb::Clean(vec![plugin_step("burn_in", 300)])).unwrap_err();
-    let Rejection::Invalid(invalid) = refused else { panic!("{refused}") };
+    let ErrorKind::Invalid(invalid) = refused else { panic!("{refused}") };
     assert_eq!(invalid.field, "plugin_steps[0].priority");
 }

@@ -1,15 +1,16 @@
 //! Port groups, and the ports in them.
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::{NodeId, NodeName, PortId, PortgroupId};
 use bessemer_domain::model::node::NodeSpec;
 use bessemer_domain::model::port::{LinkKey, PortChange, PortSpec, check_link};
 use bessemer_domain::model::portgroup::PortgroupSpec;
 use bessemer_domain::model::resource::Edit;
-use bessemer_domain::{CommandBody, Outcome, Rejection, State, Subject};
+use bessemer_domain::{CommandBody, State, Subject};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::world::{World, node_id};
+use crate::world::{Outcome, World, node_id};
 
 pub(crate) fn group_id(number: u128) -> PortgroupId {
     PortgroupId::new(Uuid::from_u128(number))
@@ -47,8 +48,8 @@ fn change(world: &mut World, port: u128, changes: Vec<PortChange>) -> Outcome {
 
 fn field_of(outcome: Outcome) -> String {
     match outcome.unwrap_err() {
-        Rejection::Invalid(invalid) => invalid.field,
-        Rejection::AlreadyExists { field, .. } => field,
+        ErrorKind::Invalid(invalid) => invalid.field,
+        ErrorKind::AlreadyExists { field, .. } => field,
         other => panic!("{other}"),
     }
 }

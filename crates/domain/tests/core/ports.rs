@@ -1,12 +1,13 @@
 //! Port updates.
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::PortId;
 use bessemer_domain::model::port::{LinkKey, MacAddress, PortChange, PortSpec};
-use bessemer_domain::{CommandBody, Outcome, Rejection, State};
+use bessemer_domain::{CommandBody, State};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::world::{World, node_id};
+use crate::world::{Outcome, World, node_id};
 
 fn id(number: u128) -> PortId {
     PortId::new(Uuid::from_u128(number))
@@ -48,12 +49,12 @@ fn update_reindexes_port_by_new_address() {
 fn update_rejects_duplicate_address_stale_version_and_unknown_port() {
     let mut world = world();
     let taken = update(&mut world, None, vec![PortChange::Address(address(2))]).unwrap_err();
-    assert!(matches!(taken, Rejection::AlreadyExists { .. }), "{taken}");
+    assert!(matches!(taken, ErrorKind::AlreadyExists { .. }), "{taken}");
     let old = update(&mut world, Some(9), vec![PortChange::PxeEnabled(false)]).unwrap_err();
-    assert!(matches!(old, Rejection::VersionConflict { expected: 9, current: 1, .. }), "{old}");
+    assert!(matches!(old, ErrorKind::VersionConflict { expected: 9, current: 1, .. }), "{old}");
     let changes = vec![PortChange::PxeEnabled(false)];
     let unknown = CommandBody::UpdatePort { port: id(9), expected_version: None, changes };
-    assert!(matches!(world.send(unknown).unwrap_err(), Rejection::NotFound { .. }));
+    assert!(matches!(world.send(unknown).unwrap_err(), ErrorKind::NotFound { .. }));
 }
 
 #[test]

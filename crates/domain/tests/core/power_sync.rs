@@ -1,15 +1,16 @@
 //! Power sync: the effects of a conductor polling the power state of its nodes.
 
+use bessemer_domain::CommandBody;
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::power::needs_power_sync;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName};
 use bessemer_domain::model::node::{Fault, NodeSpec, PowerState, PowerTarget, Step};
 use bessemer_domain::process::power_sync::PowerSyncSchedule;
 use bessemer_domain::queries::effects::Effect;
-use bessemer_domain::{CommandBody, Outcome, Rejection};
 use uuid::Uuid;
 
-use crate::world::{World, deployment, node_id};
+use crate::world::{Outcome, World, deployment, node_id};
 
 fn conductor() -> ConductorId {
     ConductorId::try_new("c1").unwrap()
@@ -154,16 +155,16 @@ fn sync_rejects_stale_version_stale_incarnation_and_non_owner() {
     };
     let version = world.node().version;
     let refused = world.send(sync(version - 1, "c1", 1)).unwrap_err();
-    assert!(matches!(refused, Rejection::VersionConflict { .. }), "{refused}");
+    assert!(matches!(refused, ErrorKind::VersionConflict { .. }), "{refused}");
     let refused = world.send(sync(version, "c1", 2)).unwrap_err();
-    assert!(matches!(refused, Rejection::NotRegistered { .. }), "{refused}");
+    assert!(matches!(refused, ErrorKind::NotRegistered { .. }), "{refused}");
     world.register("c2", 2);
     let (owner, other) = match world.state.owner(world.node()).unwrap().as_str() {
         "c1" => (("c1", 1), ("c2", 2)),
         _ => (("c2", 2), ("c1", 1)),
     };
     let refused = world.send(sync(version, other.0, other.1)).unwrap_err();
-    assert!(matches!(refused, Rejection::NotOwner { .. }), "{refused}");
+    assert!(matches!(refused, ErrorKind::NotOwner { .. }), "{refused}");
     world.expect(sync(version, owner.0, owner.1));
 }
 

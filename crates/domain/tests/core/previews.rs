@@ -1,9 +1,10 @@
 //! Orders that follow a preview: digests at feature level 6, and typed values from level 7.
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
 use bessemer_domain::queries::preview::{bind, preview};
-use bessemer_domain::{Command, CommandBody, Event, Rejection};
+use bessemer_domain::{Command, CommandBody, Event};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -78,7 +79,7 @@ fn order_that_the_member_found_impossible_is_rejected_even_if_it_has_become_poss
         |reason| CommandBody::SetMaintenance { node: node_id(), expected_version: None, reason };
     world.expect(maintenance(Some("repair".to_owned())));
     let order = bound_rebuild(&world, deployment(), &facts);
-    assert!(matches!(world.send(order.clone()), Err(Rejection::InMaintenance { .. })));
+    assert!(matches!(world.send(order.clone()), Err(ErrorKind::InMaintenance { .. })));
     world.expect(maintenance(None));
     let refusal = world.send(order).unwrap_err().to_string();
     assert!(refusal.contains("Nothing was done"), "{refusal}");

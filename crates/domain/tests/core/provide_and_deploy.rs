@@ -2,9 +2,9 @@
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{Fault, FieldChange, ProvisionState, Step, StepReport};
-use bessemer_domain::{CommandBody, Event, Outcome};
+use bessemer_domain::{CommandBody, Event};
 
-use crate::world::{World, deployment, node_id};
+use crate::world::{Outcome, World, deployment, node_id};
 
 fn manageable() -> World {
     let mut world = World::new();

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::outcome::{OUTCOMES_MAX, RETENTION};
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::FieldChange;
-use bessemer_domain::{Command, CommandBody, Rejection, State, Timestamp};
+use bessemer_domain::{Command, CommandBody, State, Timestamp};
 use uuid::Uuid;
 
 use crate::world::{World, node_id};
@@ -42,7 +43,7 @@ fn retry_never_undoes_later_commands() {
         (OUTCOMES_MAX, moment, false),
     ] {
         let (mut world, repeat) = late_retry(times, later);
-        let refusal = Rejection::OutcomeForgotten { command_id: repeat.id };
+        let refusal = ErrorKind::OutcomeForgotten { command_id: repeat.id };
         assert_eq!(world.apply(repeat).err(), (!is_remembered).then_some(refusal));
         assert_eq!(world.node().spec.description, "new");
     }
@@ -52,7 +53,10 @@ fn retry_never_undoes_later_commands() {
 fn late_retry_is_rejected_after_snapshot() {
     let (world, repeat) = late_retry(1, RETENTION * 2);
     let mut read: State = serde_json::from_value(serde_json::json!(world.state)).unwrap();
-    assert_eq!(read.apply(&repeat).0, Err(Rejection::OutcomeForgotten { command_id: repeat.id }));
+    assert_eq!(
+        read.apply(&repeat).0.unwrap_err().kind(),
+        &ErrorKind::OutcomeForgotten { command_id: repeat.id }
+    );
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Operations on a deployed machine (rescue and service), and holds in the middle of plans.
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Fault, FieldChange, PowerState, ProvisionState, RequestedStep,
     Step, StepReport, Verb,
 };
 use bessemer_domain::queries::effects::{Effect, waiting_on};
-use bessemer_domain::{CommandBody, Event, Rejection};
+use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
 
 use crate::world::{World, deployment, node_id, plugin_step, ramdisk, requested};
@@ -192,7 +193,7 @@ fn hold_ends_by_verb_or_timeout() {
         let mut world = begin();
         assert!(matches!(
             world.verb(ProvisionVerb::Unhold),
-            Err(Rejection::IllegalTransition { .. })
+            Err(ErrorKind::IllegalTransition { .. })
         ));
         until_held(&mut world);
         assert_eq!(world.node().provision.state, held);
@@ -247,7 +248,7 @@ fn universal_step_validation_names_the_invalid_field() {
     for (step, field) in cases {
         let mut world = World::active(deployment());
         let refused = world.verb(ProvisionVerb::Service(vec![step])).unwrap_err();
-        let Rejection::Invalid(invalid) = refused else { panic!("{refused}") };
+        let ErrorKind::Invalid(invalid) = refused else { panic!("{refused}") };
         assert_eq!(invalid.field, field, "{invalid}");
     }
     let mut world = World::active(deployment());

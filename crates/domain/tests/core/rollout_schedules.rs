@@ -8,11 +8,11 @@ use bessemer_domain::model::rollout::{
     KeyLimit, RolloutOptions, RolloutSpec, RolloutVerb, Stage, Standing,
 };
 use bessemer_domain::queries::rollout::waiting_on;
-use bessemer_domain::{CommandBody, Event, Outcome, State};
+use bessemer_domain::{CommandBody, Event, State};
 use serde_json::{Value, json};
 
 use crate::rollouts::{fail, fleet, id, spec, steer, succeed};
-use crate::world::World;
+use crate::world::{Outcome, World};
 
 pub(crate) fn create(
     world: &mut World,

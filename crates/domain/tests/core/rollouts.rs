@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName, RolloutId};
@@ -13,12 +14,12 @@ use bessemer_domain::model::rollout::{
 };
 use bessemer_domain::queries::rollout::waiting_on;
 use bessemer_domain::queries::rollout::{self, due_checks};
-use bessemer_domain::{CommandBody, Event, Outcome, Rejection, State, Subject};
+use bessemer_domain::{CommandBody, Event, State, Subject};
 use proptest::prelude::*;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::world::{World, deployment};
+use crate::world::{Outcome, World, deployment};
 
 /// Creates `count` available nodes, named `m0`, `m1` and so on.
 pub(crate) fn fleet(count: usize) -> (World, Vec<NodeId>) {
@@ -156,7 +157,7 @@ fn failed_canary_stops_rollout_until_resumed() {
     assert_eq!(waits.what, "somebody to resume or abort it: it is stopped");
 
     let refused = steer(&mut world, RolloutVerb::Pause).unwrap_err();
-    assert!(matches!(refused, Rejection::RolloutNotRunning { .. }), "{refused}");
+    assert!(matches!(refused, ErrorKind::RolloutNotRunning { .. }), "{refused}");
     steer(&mut world, RolloutVerb::Resume).unwrap();
     assert_eq!(begun(&world), nodes[..2], "the next node becomes the canary");
     steer(&mut world, RolloutVerb::Abort).unwrap();
@@ -394,7 +395,7 @@ fn finished_rollout_frees_its_name_and_oldest_are_pruned() {
     for number in 2..30 {
         create(&mut world, number, &named, &nodes).unwrap();
         let taken = create(&mut world, 99, &named, &nodes).unwrap_err();
-        assert!(matches!(taken, Rejection::AlreadyExists { .. }), "{taken}");
+        assert!(matches!(taken, ErrorKind::AlreadyExists { .. }), "{taken}");
         succeed(&mut world, nodes[0]);
     }
     assert_eq!(world.state.rollouts().count(), 20);

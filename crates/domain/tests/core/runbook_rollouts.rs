@@ -1,5 +1,6 @@
 //! Rollouts of runbooks: the order that each node gets, its result, and the canaries.
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
@@ -12,13 +13,12 @@ use bessemer_domain::model::rollout::{
     HealthCheckKind, RolloutOptions, RolloutSpec, RolloutVerb, Standing,
 };
 use bessemer_domain::queries::rollout::{restarts, unread};
-use bessemer_domain::{CommandBody, Outcome};
 use serde_json::{Value, json};
 
 use crate::baselines::{give_trait, reading, runbook, setting, sync, update};
 use crate::rollout_schedules::{self, per_rack, picture, release, skip, standing};
 use crate::rollouts::{checked, fail, fleet, id, spec, steer};
-use crate::world::{World, requested};
+use crate::world::{Outcome, World, requested};
 
 const NAME: &str = "CUSTOM_BASELINE";
 

@@ -8,10 +8,10 @@ use bessemer_domain::model::site::settings::{self, ERASE_PRIORITY};
 use bessemer_domain::model::site::{
     Credential, Grant, Host, HostState, Phase, Service, SiteCommand,
 };
-use bessemer_domain::{CommandBody, Outcome, Subject, Timestamp};
+use bessemer_domain::{CommandBody, Subject, Timestamp};
 use uuid::Uuid;
 
-use crate::world::World;
+use crate::world::{Outcome, World};
 
 const NEVER: Timestamp = Timestamp::from_micros(1 << 52);
 

@@ -6,10 +6,10 @@ use bessemer_domain::model::node::{
     ManagementChange, PowerState, PowerTarget, ProvisionState, Step, StepReport, StepResult,
 };
 use bessemer_domain::queries::effects::{Effect, waiting_on};
-use bessemer_domain::{CommandBody, Outcome, Timestamp};
+use bessemer_domain::{CommandBody, Timestamp};
 
 use crate::management;
-use crate::world::{World, deployment, ramdisk, raw_over_http};
+use crate::world::{Outcome, World, deployment, ramdisk, raw_over_http};
 
 pub(crate) fn bind(world: &mut World, token_digest: &str) -> Outcome {
     world.send(CommandBody::BindAgent {

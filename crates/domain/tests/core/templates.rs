@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::TemplateId;
 use bessemer_domain::model::node::{RequestedStep, Trait};
 use bessemer_domain::model::template::{TemplateKind, TemplateSpec, add_steps};
-use bessemer_domain::{CommandBody, Outcome, Rejection, State};
+use bessemer_domain::{CommandBody, State};
 use uuid::Uuid;
 
-use crate::world::{World, requested};
+use crate::world::{Outcome, World, requested};
 
 fn named(name: &str) -> Trait {
     name.parse().unwrap()
@@ -41,7 +42,7 @@ fn template_name_is_unique_per_kind_and_freed_by_rename() {
     create(&mut world, 1, of(TemplateKind::Runbook)).unwrap();
     create(&mut world, 2, of(TemplateKind::DeployTemplate)).unwrap();
     let taken = create(&mut world, 3, of(TemplateKind::Runbook)).unwrap_err();
-    assert!(matches!(taken, Rejection::AlreadyExists { .. }), "{taken}");
+    assert!(matches!(taken, ErrorKind::AlreadyExists { .. }), "{taken}");
 
     let template = TemplateId::new(Uuid::from_u128(1));
     let renamed = spec(TemplateKind::Runbook, "CUSTOM_OTHER", vec![requested("ht", 90)]);
@@ -51,7 +52,7 @@ fn template_name_is_unique_per_kind_and_freed_by_rename() {
         spec: Box::new(spec.clone()),
     };
     let stale = world.send(update(Some(7), &renamed)).unwrap_err();
-    assert!(matches!(stale, Rejection::VersionConflict { .. }), "{stale}");
+    assert!(matches!(stale, ErrorKind::VersionConflict { .. }), "{stale}");
     assert!(world.send(update(None, &of(TemplateKind::DeployTemplate))).is_err());
     world.expect(update(Some(1), &renamed));
     create(&mut world, 4, of(TemplateKind::Runbook)).unwrap();

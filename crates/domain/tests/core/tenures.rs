@@ -1,16 +1,16 @@
 //! Hand-overs, automatic lessees and a lessee's notes. The simulation searches the other rules.
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::queries::access::{View, check_change, check_console, check_instance};
-use bessemer_domain::{CommandBody, Outcome};
 
 use crate::handovers::{allocate, with_key};
 use crate::standby::deploy;
-use crate::world::{World, deployment};
+use crate::world::{Outcome, World, deployment};
 
 fn lease(world: &mut World, project: &str) {
     world.update(FieldChange::Lessee(project.to_owned())).unwrap();

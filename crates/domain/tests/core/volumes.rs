@@ -1,13 +1,14 @@
 //! Volume connectors and targets.
 
+use bessemer_domain::CommandBody;
+use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::{VolumeConnectorId, VolumeTargetId};
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
-use bessemer_domain::{CommandBody, Outcome, Rejection};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::world::{World, node_id};
+use crate::world::{Outcome, World, node_id};
 
 pub(crate) fn connector() -> VolumeConnectorSpec {
     VolumeConnectorSpec {
@@ -44,8 +45,8 @@ fn on_target(world: &mut World, edit: Edit<VolumeTargetSpec>) -> Outcome {
 
 fn field_of(outcome: Outcome) -> String {
     match outcome.unwrap_err() {
-        Rejection::Invalid(invalid) => invalid.field,
-        Rejection::AlreadyExists { field, .. } => field,
+        ErrorKind::Invalid(invalid) => invalid.field,
+        ErrorKind::AlreadyExists { field, .. } => field,
         other => panic!("{other}"),
     }
 }

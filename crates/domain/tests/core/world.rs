@@ -14,10 +14,11 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::effects::{Effect, effect};
-use bessemer_domain::{
-    Command, CommandBody, Event, FeatureLevel, Outcome, SealedEvent, State, Timestamp,
-};
+use bessemer_domain::{Command, CommandBody, Event, FeatureLevel, SealedEvent, State, Timestamp};
 use uuid::Uuid;
+
+/// A command's outcome, with only the kind of an error, on which tests match.
+pub(crate) type Outcome = Result<bessemer_domain::Accepted, bessemer_domain::ErrorKind>;
 
 pub(crate) const NODE: u128 = 0x0a;
 
@@ -186,7 +187,7 @@ impl World {
         assert_eq!(self.state.tip(), before);
         self.history.extend(events);
         self.commands.push(command);
-        outcome
+        outcome.map_err(|error| error.kind().clone())
     }
 
     pub(crate) fn expect(&mut self, body: CommandBody) {
@@ -410,6 +411,7 @@ pub(crate) fn result_of(step: Step) -> StepResult {
         | Step::TearDownInspection
         | Step::TearDownRescue
         | Step::TearDownService
+        | Step::MoveNetwork(_)
         | Step::PowerOff(_) => StepResult::Power(PowerState::Off),
         Step::BootInstance | Step::BootRamdisk | Step::PowerOn(_) | Step::Reboot(_) => {
             StepResult::Power(PowerState::On)

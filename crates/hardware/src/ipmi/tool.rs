@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
-use crate::error::{LOGIN_ADVICE, NO_ANSWER};
+use crate::error::{LOGIN_ADVICE, Reaction};
 use crate::{Exchange, HardwareError, Scope};
 
 /// The suite that every IPMI 2.0 BMC has.
@@ -181,8 +181,8 @@ impl Tool {
             }
             Ok(Err(source)) => Err(failed_to_run(source)),
             Err(_) => {
-                let answer = format!("{NO_ANSWER} within {} s", COMMAND_LIMIT.as_secs());
-                Err(self.failed(command, answer, true))
+                let answer = format!("no answer within {} s", COMMAND_LIMIT.as_secs());
+                Err(self.failed(command, answer, true).after(Reaction::Silence))
             }
         }
     }
@@ -232,7 +232,14 @@ impl Tool {
         let said = said.chars().filter(|char| !char.is_control()).take(STDERR_CHARS_MAX);
         let said: String = said.collect();
         match Cause::of(&said) {
-            Some(cause) => self.failed(command, format!("{said}{}", cause.advice()), false),
+            Some(cause) => {
+                let error = self.failed(command, format!("{said}{}", cause.advice()), false);
+                if matches!(cause, Cause::Login(_)) {
+                    error.after(Reaction::RejectsLogin)
+                } else {
+                    error
+                }
+            }
             None if said.is_empty() => self.failed(command, status.to_string(), true),
             None => self.failed(command, said, true),
         }
@@ -250,6 +257,7 @@ impl Tool {
             request: format!("ipmitool {}", command.join(" ")),
             answer,
             retryable,
+            reaction: None,
         }
     }
 }

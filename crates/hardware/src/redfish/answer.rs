@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::json;
 use crate::HardwareError;
 use crate::driver_info::MASK;
-use crate::error::LOGIN_ADVICE;
+use crate::error::{LOGIN_ADVICE, Reaction};
 
 /// The advice in the error for a rejected login. A client with options for the login replaces it.
 pub const LOGIN_KEYS: &str =
@@ -71,6 +71,7 @@ impl Request {
             request: quoted(&self.line),
             answer: quoted(&answer.to_string()),
             retryable,
+            reaction: None,
         }
     }
 }
@@ -158,8 +159,14 @@ impl Answer {
             }
             _ => String::new(),
         };
+        let reaction = match status {
+            StatusCode::UNAUTHORIZED => Reaction::RejectsLogin,
+            other => Reaction::Status(other.as_u16()),
+        };
         let status = self.status_and_target();
-        self.request.failed(format!("{status}{advice}{}", self.quotation()), retryable)
+        self.request
+            .failed(format!("{status}{advice}{}", self.quotation()), retryable)
+            .after(reaction)
     }
 
     /// The status and the BMC's text, for a log.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bessemer_runtime::text::legacy;
 use reqwest::{StatusCode, Url};
 use serde_json::{Map, Value, json};
 
@@ -11,6 +10,7 @@ use super::answer::Answer;
 use super::resource::Resource;
 use super::service::Service;
 use super::{huawei, task};
+use crate::Reaction;
 use crate::poll::until;
 use crate::{FenceCheck, HardwareError};
 
@@ -114,8 +114,10 @@ impl Drive {
         let drive = reread.as_ref().unwrap_or(self);
         let first = Box::pin(drive.insert_once(service, url, entitled)).await;
         // A drive that shows no medium may still be connected to its last one.
-        let is_conflict = matches!(&first, Err(HardwareError::Bmc { answer, .. })
-            if matches!(legacy::http_status(answer), Some(409 | 500)));
+        let is_conflict = matches!(
+            &first,
+            Err(HardwareError::Bmc { reaction: Some(Reaction::Status(409 | 500)), .. })
+        );
         if matches!(first, Ok(Insertion::Done)) || !(is_conflict || drive.has_image()?) {
             return first;
         }

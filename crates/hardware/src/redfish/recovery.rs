@@ -9,7 +9,7 @@ use super::history::LoginState;
 use super::service::{Content, Service};
 use super::session::Auth;
 use crate::HardwareError;
-use crate::error::LOGIN_ADVICE;
+use crate::error::{LOGIN_ADVICE, Reaction};
 
 const RESTART_HINT: &str = "the BMC has served this before, and may be restarting";
 
@@ -90,8 +90,8 @@ fn login_error(request: &Request, state: LoginState) -> HardwareError {
             );
             request.failed(text, true)
         }
-        LoginState::Rejected => {
-            request.failed(format!("401 Unauthorized ({LOGIN_ADVICE}; {keys})"), false)
-        }
+        LoginState::Rejected => request
+            .failed(format!("401 Unauthorized ({LOGIN_ADVICE}; {keys})"), false)
+            .after(Reaction::RejectsLogin),
     }
 }

@@ -19,7 +19,7 @@ use super::memory::Memory;
 use super::resource::Resource;
 use super::session::{AUTH_TOKEN, Auth, Sessions};
 use super::{encoding, json, transcript};
-use crate::error::NO_ANSWER;
+use crate::error::Reaction;
 use crate::{Exchange, FenceCheck, HardwareError, Scope};
 
 /// The largest resources of real BMCs have a few hundred kilobytes.
@@ -481,13 +481,13 @@ const TLS_FAILURES: [(&[&str], &str); 4] = [
 
 /// The error for a request without a complete response.
 pub(super) fn unanswered(request: &Request, error: reqwest::Error) -> HardwareError {
+    if error.is_timeout() && error.is_connect() {
+        return request
+            .failed("no connection in time (see driver_info.redfish_connect_timeout)", true);
+    }
     if error.is_timeout() {
-        let what = if error.is_connect() {
-            "no connection in time (see driver_info.redfish_connect_timeout)".to_owned()
-        } else {
-            format!("{NO_ANSWER} in time (see driver_info.redfish_request_timeout)")
-        };
-        return request.failed(what, true);
+        let text = "no answer in time (see driver_info.redfish_request_timeout)";
+        return request.failed(text, true).after(Reaction::Silence);
     }
     let error = error.without_url();
     let words = request.masked(&chain(&error));

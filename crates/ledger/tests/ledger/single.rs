@@ -6,8 +6,9 @@ use std::path::Path;
 use crate::fixture::{
     Cluster, command, create_node, describe_node, node_id, register_conductor, until, verify_chain,
 };
+use bessemer_domain::ErrorKind;
 use bessemer_domain::model::node::FieldChange;
-use bessemer_domain::{CommandBody, EventHash, Rejection, Revision, Subject};
+use bessemer_domain::{CommandBody, EventHash, Revision, Subject};
 use bessemer_ledger::{OpenError, ProposeError, StoreError};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::Value;
@@ -88,7 +89,9 @@ async fn rejected_command_changes_nothing() {
     ledger.propose(vec![register_conductor()]).await.unwrap();
     let before = ledger.state().tip();
     let proposed = ledger.propose(vec![describe_node(7, "not there")]).await.unwrap();
-    assert!(matches!(proposed.outcomes[..], [Err(Rejection::NotFound { .. })]));
+    assert!(
+        matches!(&proposed.outcomes[..], [Err(it)] if matches!(it.kind(), ErrorKind::NotFound { .. }))
+    );
     assert_eq!(ledger.state().tip(), before);
 }
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 use crate::fixture::{
     Cluster, LIMIT, create_node, describe_node, node_id, register_conductor, until, verify_chain,
 };
+use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::outcome::RETENTION;
-use bessemer_domain::{Command, Rejection, Revision, Subject};
+use bessemer_domain::{Command, Revision, Subject};
 use futures::{StreamExt, TryStreamExt};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,7 +64,9 @@ async fn rejects_expired_retry_after_failover() {
         let leader = cluster.leader().await;
         cluster.crash(leader).await;
         let proposed = cluster.any().propose(vec![create_node(n)]).await.unwrap();
-        if let [Err(Rejection::OutcomeForgotten { .. })] = proposed.outcomes[..] {
+        if let [Err(error)] = &proposed.outcomes[..]
+            && let ErrorKind::OutcomeForgotten { .. } = error.kind()
+        {
             return assert!(cluster.any().state().node(node_id(n)).is_none());
         }
         cluster.restart(leader).await;

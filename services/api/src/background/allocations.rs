@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_wire::ApiError;
+use bessemer_domain::RequestError;
 use tokio::time::Instant;
 
 use crate::operations::api::{Api, Freshness, now};
@@ -40,7 +40,7 @@ async fn has_quorum(api: &Api) -> bool {
         || api.look(Freshness::Latest, |_| ()).await.is_ok()
 }
 
-async fn expire(api: &Api, serving_for: Duration) -> Result<(), ApiError> {
+async fn expire(api: &Api, serving_for: Duration) -> Result<(), RequestError> {
     let allocations = api.ledger.look(|state| state.overdue_allocations(now(), serving_for));
     if !allocations.is_empty() {
         api.submit(api.own_caller(), CommandBody::ExpireAllocations { allocations }).await?;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::site::{Host, HostState, SiteCommand};
 use bessemer_ledger::{Change, MemberId};
-use bessemer_wire::ApiError;
 
 use crate::operations::api::Api;
 use crate::operations::ledger_error;
@@ -63,7 +63,7 @@ pub(crate) async fn record_move(api: Arc<Api>) {
     }
 }
 
-async fn advance(api: &Api, id: u64, host: &Host) -> Result<(), ApiError> {
+async fn advance(api: &Api, id: u64, host: &Host) -> Result<(), RequestError> {
     let conductor = ConductorId::try_new(&Host::name(id))?;
     let command = api.ledger.look(|state| match state.conductor(&conductor)? {
         known if !known.draining => Some(CommandBody::DrainConductor { conductor, force: true }),

@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{NodeId, RolloutId};
 use bessemer_domain::queries::rollout::unread;
 use bessemer_domain::{CommandBody, State};
-use bessemer_wire::{ApiError, redact};
+use bessemer_wire::redact;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -73,11 +74,12 @@ async fn read(api: &Api, turn @ (rollout, node): (RolloutId, NodeId)) -> (Rollou
     turn
 }
 
-async fn attempt(api: &Api, id: NodeId) -> Result<(), ApiError> {
+async fn attempt(api: &Api, id: NodeId) -> Result<(), RequestError> {
     let (node, address) = api.ledger.look(|state| {
-        let node =
-            state.shared_node(id).ok_or_else(|| ApiError::not_found("node", &id.to_string()))?;
-        Ok::<_, ApiError>((Arc::clone(node), conductor_address(state, node)?))
+        let node = state
+            .shared_node(id)
+            .ok_or_else(|| RequestError::not_found("node", &id.to_string()))?;
+        Ok::<_, RequestError>((Arc::clone(node), conductor_address(state, node)?))
     })?;
     conductors::read_firmware(&api.transport, &address, &node).await.map(drop)
 }

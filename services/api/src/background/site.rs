@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_access::oidc::Provider;
+use bessemer_domain::RequestError;
 use bessemer_domain::State;
 use bessemer_domain::model::site::{SiteCommand, settings};
 use bessemer_runtime::telemetry;
-use bessemer_wire::ApiError;
 use tokio::time::sleep;
 
 use crate::operations::api::{Api, now};
@@ -67,7 +67,7 @@ pub(crate) async fn report_files(api: Arc<Api>) {
     }
 }
 
-async fn report(api: &Api, with_settings: bool) -> Result<(), ApiError> {
+async fn report(api: &Api, with_settings: bool) -> Result<(), RequestError> {
     let changes = || {
         let member = api.config.member_id;
         let members = api.member_ids();

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{AppendHeaders, Html, IntoResponse, Response};
-use bessemer_wire::{ApiError, Failure};
+use bessemer_domain::RequestError;
 use maud::{Markup, html};
 
 use super::layout;
@@ -50,23 +50,17 @@ fn status(code: u16) -> StatusCode {
     StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-impl From<ApiError> for Problem {
-    fn from(error: ApiError) -> Self {
+impl From<RequestError> for Problem {
+    fn from(error: RequestError) -> Self {
         let message = match error.remedy().and_then(in_dashboard) {
             Some(remedy) => format!("{error}. {remedy}"),
             None => error.to_string(),
         };
-        let retry_after_seconds = error.failure().and_then(Failure::retry_after_seconds);
+        let retry_after_seconds = error.retry_after_seconds();
         Self {
             retry_after_seconds,
             ..Self::new(status(error.http_status()), &error.reason(), message)
         }
-    }
-}
-
-impl From<Failure> for Problem {
-    fn from(failure: Failure) -> Self {
-        ApiError::from(failure).into()
     }
 }
 

@@ -13,6 +13,7 @@ use bessemer_proto::REPEAT_METADATA;
 use bessemer_runtime::codec::BytesCodec;
 use bessemer_runtime::deadline;
 use bessemer_runtime::trace::{self, Trace};
+use bessemer_wire::to_status;
 use futures::future::{BoxFuture, lazy};
 use futures::stream::{BoxStream, TakeUntil, once};
 use futures::{FutureExt, StreamExt, TryFutureExt};
@@ -107,7 +108,7 @@ async fn serve(route: Arc<Route>, request: HttpRequest) -> Result<HttpResponse<B
         && !STATUS_METHODS.contains(&route.method.name)
         && let Err(error) = route.api.await_conversion(CONVERSION_WAIT).await
     {
-        return Ok(Status::from(error).into_http());
+        return Ok(to_status(error).into_http());
     }
     let call = match route.open(&request) {
         Ok(call) => call,

@@ -10,9 +10,11 @@ pub(crate) mod wrong_port;
 use std::future::ready;
 use std::sync::Arc;
 
+use bessemer_domain::RequestError;
 use bessemer_ledger::RaftServiceServer;
 use bessemer_proto::v1::agent_lookup_service_server::SERVICE_NAME as LOOKUP_SERVICE;
 use bessemer_proto::{FILE_DESCRIPTOR_SET, member_paths, v1};
+use bessemer_wire::to_status;
 use futures::{Stream, StreamExt};
 use prost::bytes::Bytes;
 use prost::{Message, Name};
@@ -39,10 +41,10 @@ fn incoming<M: Message + Default>(message: Bytes) -> Result<M, Status> {
 /// Every response and error leaves through here.
 fn outgoing<M: Name + Default>(
     clearance: Clearance,
-    result: Result<M, impl Into<Status>>,
+    result: Result<M, impl Into<RequestError>>,
 ) -> Result<Bytes, Status> {
-    let message = result.map_err(|error| outgoing_error(clearance, error.into()))?;
-    Ok(clearance.message(message)?.encode_to_vec().into())
+    let message = result.map_err(|error| outgoing_error(clearance, to_status(error)))?;
+    Ok(clearance.message(message).map_err(to_status)?.encode_to_vec().into())
 }
 
 /// A redacted or shortened error loses the values in its details, because they repeat the message.
@@ -72,12 +74,12 @@ fn shortened(message: &str) -> String {
     format!("{head}…{}", &message[message.ceil_char_boundary(message.len() - KEPT_BYTES)..])
 }
 
-fn outgoing_stream<M: Name + Default + 'static, E: Into<Status>>(
+fn outgoing_stream<M: Name + Default + 'static, E: Into<RequestError>>(
     requester: &Requester,
-    result: Result<impl Stream<Item = Result<M, E>> + Send + 'static, impl Into<Status>>,
+    result: Result<impl Stream<Item = Result<M, E>> + Send + 'static, impl Into<RequestError>>,
 ) -> Result<Responses, Status> {
     let clearance = Clearance::of(&requester.who);
-    let responses = result.map_err(|error| outgoing_error(clearance, error.into()))?;
+    let responses = result.map_err(|error| outgoing_error(clearance, to_status(error)))?;
     Ok(responses.map(move |it| outgoing(clearance, it)).boxed())
 }
 

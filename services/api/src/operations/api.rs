@@ -10,13 +10,14 @@ use bessemer_access::Guard;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::process::lease::Leases;
-use bessemer_domain::{Accepted, Command, CommandBody, Invalid, Rejection, State, Timestamp};
+use bessemer_domain::{Accepted, Command, CommandBody, Invalid, State, Timestamp};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1;
 use bessemer_runtime::telemetry;
 use bessemer_runtime::tls::Transport;
 use bessemer_secrets::KeyRing;
-use bessemer_wire::{ApiError, Failure, mask};
+use bessemer_wire::mask;
 use futures::stream::{BoxStream, once};
 use futures::{Stream, StreamExt};
 use tokio::time::Instant;
@@ -67,7 +68,7 @@ pub(crate) struct Api {
 pub(crate) const USER_STREAM_LIFETIME: Duration = Duration::from_secs(60);
 
 /// A response stream.
-pub(crate) type ResponseStream<T> = BoxStream<'static, Result<T, ApiError>>;
+pub(crate) type ResponseStream<T> = BoxStream<'static, Result<T, RequestError>>;
 
 /// The consistency that a read requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,15 +89,15 @@ impl Freshness {
 
 impl Api {
     /// Fails if the data is still an earlier release's after `limit`.
-    pub(crate) async fn await_conversion(&self, limit: Duration) -> Result<(), ApiError> {
+    pub(crate) async fn await_conversion(&self, limit: Duration) -> Result<(), RequestError> {
         tokio::time::timeout(limit, self.ledger.converted()).await.map_err(|_| {
             let waits_for = super::cluster::waits_for(&self.ledger.status()).unwrap_or_default();
-            Failure::Upgrading { message: format!("this member waits for {waits_for}") }.into()
+            ErrorKind::Upgrading { message: format!("this member waits for {waits_for}") }.into()
         })
     }
 
     /// A snapshot of the state with the given freshness.
-    pub(crate) async fn state(&self, freshness: Freshness) -> Result<State, ApiError> {
+    pub(crate) async fn state(&self, freshness: Freshness) -> Result<State, RequestError> {
         self.look(freshness, State::clone).await
     }
 
@@ -106,7 +107,7 @@ impl Api {
         &self,
         freshness: Freshness,
         look: impl FnOnce(&State) -> T,
-    ) -> Result<T, ApiError> {
+    ) -> Result<T, RequestError> {
         let is_fresh = match freshness {
             Freshness::Any => true,
             Freshness::Bounded => {
@@ -125,20 +126,24 @@ impl Api {
         &self,
         caller: Caller,
         body: CommandBody,
-    ) -> Result<Accepted, ApiError> {
+    ) -> Result<Accepted, RequestError> {
         let has_project = caller.project.is_some();
-        self.submit_traced(caller, body).await.map_err(|error| match error.rejection().cloned() {
+        self.submit_traced(caller, body).await.map_err(|error| match error.kind().clone() {
             // The holder may be another project's.
-            Some(Rejection::AlreadyExists { field, value, .. }) if has_project => {
+            ErrorKind::AlreadyExists { field, value, .. } if has_project => {
                 let holder = "another resource".to_owned();
-                let hidden = Rejection::AlreadyExists { field, value, holder };
-                error.cause().into_iter().fold(hidden.into(), ApiError::because)
+                let hidden = ErrorKind::AlreadyExists { field, value, holder };
+                error.cause().into_iter().fold(hidden.into(), RequestError::because)
             }
             _ => error,
         })
     }
 
-    async fn submit_traced(&self, caller: Caller, body: CommandBody) -> Result<Accepted, ApiError> {
+    async fn submit_traced(
+        &self,
+        caller: Caller,
+        body: CommandBody,
+    ) -> Result<Accepted, RequestError> {
         if !telemetry::is_tracing() {
             return self.commit(vec![self.sealed(caller, body)?]).await;
         }
@@ -164,19 +169,13 @@ impl Api {
     }
 
     /// Appends commands as one log entry. Returns the first rejection, or else the last outcome.
-    pub(super) async fn commit(&self, commands: Vec<Command>) -> Result<Accepted, ApiError> {
-        let keys: Vec<_> = commands.iter().map(|it| (it.id, it.fingerprint)).collect();
+    pub(super) async fn commit(&self, commands: Vec<Command>) -> Result<Accepted, RequestError> {
         let proposed = self.commits.propose(commands).await;
         let outcomes = proposed.map_err(ledger_error::proposing)?.outcomes;
-        // The state has the cause of a rejection.
-        let explained = outcomes.into_iter().zip(keys).map(|(outcome, (id, fingerprint))| {
-            outcome.map_err(|rejection| {
-                let recorded = self.ledger.look(|state| state.first_result(id, fingerprint)?.err());
-                recorded.unwrap_or_else(|| rejection.into())
-            })
-        });
-        let outcome = explained.reduce(Result::and);
-        Ok(outcome.expect("the ledger gives one outcome for each command")?)
+        outcomes
+            .into_iter()
+            .reduce(Result::and)
+            .expect("the ledger gives one outcome for each command")
     }
 
     /// [`Self::node_message`] as a caller with this project sees it.
@@ -217,11 +216,11 @@ impl Api {
     /// Ends the stream when this member stops, with an error that makes the client fail over.
     pub(crate) fn until_stopped<T: Send + 'static>(
         &self,
-        stream: impl Stream<Item = Result<T, ApiError>> + Send + 'static,
+        stream: impl Stream<Item = Result<T, RequestError>> + Send + 'static,
     ) -> ResponseStream<T> {
         stream
             .take_until(self.stopping.clone().cancelled_owned())
-            .chain(once(std::future::ready(Err(Failure::Stopping.into()))))
+            .chain(once(std::future::ready(Err(ErrorKind::Stopping.into()))))
             .boxed()
     }
 }

@@ -1,10 +1,10 @@
 //! Requests for a node's BMC that change no state of the cluster. They are relayed to the node's
 //! conductor.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 use serde_json::Value;
 
 use crate::operations::api::{Api, Freshness};
@@ -19,11 +19,11 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetNodeHealthRequest,
-    ) -> Result<v1::NodeHealth, ApiError> {
+    ) -> Result<v1::NodeHealth, RequestError> {
         let reference: NodeReference = request.node.parse()?;
         let place = |state: &State| {
             let node = reference.find_for(requester.who.project(), state)?;
-            Ok::<_, ApiError>((node.id.to_string(), conductor_address(state, node)?))
+            Ok::<_, RequestError>((node.id.to_string(), conductor_address(state, node)?))
         };
         let (node, address) = self.look(Freshness::Latest, place).await??;
         conductors::health(&self.transport, &address, v1::GetNodeHealthRequest { node, ..request })
@@ -37,12 +37,12 @@ impl Api {
         reference: &NodeReference,
         method: String,
         arguments: JsonMap,
-    ) -> Result<Value, ApiError> {
+    ) -> Result<Value, RequestError> {
         let place = |state: &State| {
             let node = reference.find_for(project, state)?;
             if project.is_some() {
                 let reason = "that requires access to all nodes";
-                return Err(ApiError::from(project::denied(
+                return Err(RequestError::from(project::denied(
                     project,
                     "call vendor methods of",
                     node,

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bessemer_domain::Invalid;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::{message, v1};
 use bessemer_runtime::contacts::{self, Contact};
-use bessemer_wire::ApiError;
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
@@ -20,7 +20,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ListBootContactsRequest,
-    ) -> Result<v1::ListBootContactsResponse, ApiError> {
+    ) -> Result<v1::ListBootContactsResponse, RequestError> {
         let within = Duration::from_millis(request.within_milliseconds);
         let mut recent = contacts::recent(&request.node_id, within);
         recent.sort_by_key(|it| it.node.is_empty());
@@ -44,7 +44,7 @@ impl Api {
         &self,
         _requester: &Requester,
         contact: v1::BootContact,
-    ) -> Result<v1::ReportBootContactResponse, ApiError> {
+    ) -> Result<v1::ReportBootContactResponse, RequestError> {
         let node: NodeId = contact.node_id.parse()?;
         if ![contacts::SCRIPT, contacts::DOWNLOAD].contains(&contact.kind.as_str()) {
             return Err(Invalid::new("kind", &contact.kind, "is not `script` or `download`").into());

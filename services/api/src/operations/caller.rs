@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use bessemer_access::{SiteToken, Who};
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::{
-    Cause, Command, CommandBody, Details, Invalid, Refused, Rejection, State, Timestamp,
-};
+use bessemer_domain::{Cause, Command, CommandBody, Details, Invalid, State, Timestamp};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::{Mutation, REPEAT_METADATA, v1};
 use bessemer_runtime::trace::Trace;
@@ -54,12 +53,12 @@ impl Caller {
 
     /// Refuses an order whose id names a kept operation, once its outcome is forgotten. Without
     /// the outcome's fingerprint, a success could be that of another request.
-    pub(crate) fn check_not_repeated(&mut self, state: &State) -> Result<(), Refused> {
+    pub(crate) fn check_not_repeated(&mut self, state: &State) -> Result<(), RequestError> {
         let command_id = self.command_id;
         let Some(kept) = state.operations().get(command_id) else {
             return Ok(());
         };
-        if state.first_result(command_id, self.fingerprint).is_some() {
+        if state.first_outcome(command_id, self.fingerprint).is_some() {
             // The outcome may expire before the ledger has applied this repeat.
             self.first_sent_at = Some(kept.started_at);
             return Ok(());
@@ -68,11 +67,11 @@ impl Caller {
     }
 
     /// The refusal that refers the caller to the operation of its first attempt.
-    pub(crate) fn repeated(&self) -> Refused {
+    pub(crate) fn repeated(&self) -> RequestError {
         let command_id = self.command_id;
         let details =
             Details::from(Cause::OperationExists).with("operation", command_id.to_string());
-        Refused::new(Rejection::OutcomeForgotten { command_id }, details)
+        RequestError::new(ErrorKind::OutcomeForgotten { command_id }, details)
     }
 
     /// Builds the command, with the current time.

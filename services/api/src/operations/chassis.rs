@@ -1,10 +1,11 @@
 //! Chassis.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::chassis::ChassisSpec;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, chassis};
+use bessemer_wire::chassis;
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
@@ -22,7 +23,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateChassisRequest,
-    ) -> Result<v1::Chassis, ApiError> {
+    ) -> Result<v1::Chassis, RequestError> {
         let (caller, request) = requester.identify("create_chassis", request)?;
         let id = new_id(&request.id)?.into();
         let create = |_: &State| {
@@ -38,7 +39,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetChassisRequest,
-    ) -> Result<v1::Chassis, ApiError> {
+    ) -> Result<v1::Chassis, RequestError> {
         CHASSIS.get(self, &request.chassis, request.stale_ok).await
     }
 
@@ -46,7 +47,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ListChassisRequest,
-    ) -> Result<v1::ListChassisResponse, ApiError> {
+    ) -> Result<v1::ListChassisResponse, RequestError> {
         let page = (request.page_size, request.page_token.as_str());
         let (chassis, next_page_token, revision) =
             CHASSIS.page(self, page, request.stale_ok, "").await?;
@@ -57,7 +58,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdateChassisRequest,
-    ) -> Result<v1::Chassis, ApiError> {
+    ) -> Result<v1::Chassis, RequestError> {
         let (caller, request) = requester.identify("update_chassis", request)?;
         let update = |state: &State| {
             let id = find(state.chassis(), &request.chassis)?.id;
@@ -71,7 +72,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeleteChassisRequest,
-    ) -> Result<v1::DeleteChassisResponse, ApiError> {
+    ) -> Result<v1::DeleteChassisResponse, RequestError> {
         let (caller, request) = requester.identify("delete_chassis", request)?;
         let delete =
             |state: &State| Ok(Edit::Delete { id: find(state.chassis(), &request.chassis)?.id });

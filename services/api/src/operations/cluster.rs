@@ -6,10 +6,11 @@ use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::site::HostState;
 use bessemer_domain::{CommandBody, Invalid};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_ledger::{Change, MemberId, MemberStatus};
 use bessemer_proto::{message, v1};
 use bessemer_runtime::disk::Space;
-use bessemer_wire::{ApiError, Failure, conductor};
+use bessemer_wire::conductor;
 use futures::StreamExt;
 use tokio::time::{Instant, sleep};
 
@@ -54,7 +55,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::GetStatusRequest,
-    ) -> Result<v1::ClusterStatus, ApiError> {
+    ) -> Result<v1::ClusterStatus, RequestError> {
         let (status, state) = (self.ledger.status(), self.ledger.state());
         // Unconverted data is loaded only in part.
         let tip =
@@ -105,7 +106,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::GetClockRequest,
-    ) -> Result<v1::Clock, ApiError> {
+    ) -> Result<v1::Clock, RequestError> {
         Ok(message!(v1::Clock { time: Some(SystemTime::now().into()) }))
     }
 
@@ -113,7 +114,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::ListMembersRequest,
-    ) -> Result<v1::ListMembersResponse, ApiError> {
+    ) -> Result<v1::ListMembersResponse, RequestError> {
         Ok(v1::ListMembersResponse { members: self.members().await })
     }
 
@@ -122,7 +123,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::ListConductorsRequest,
-    ) -> Result<v1::ListConductorsResponse, ApiError> {
+    ) -> Result<v1::ListConductorsResponse, RequestError> {
         let revision = self.ledger.look(|state| state.tip().revision.0);
         Ok(v1::ListConductorsResponse { revision, conductors: self.conductors() })
     }
@@ -131,7 +132,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DrainConductorRequest,
-    ) -> Result<v1::Conductor, ApiError> {
+    ) -> Result<v1::Conductor, RequestError> {
         let (caller, request) = requester.identify("drain_conductor", request)?;
         let conductor = conductor_id(&request.conductor)?;
         let body =
@@ -143,7 +144,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ResumeConductorRequest,
-    ) -> Result<v1::Conductor, ApiError> {
+    ) -> Result<v1::Conductor, RequestError> {
         let (caller, request) = requester.identify("resume_conductor", request)?;
         let conductor = conductor_id(&request.conductor)?;
         let body = CommandBody::ResumeConductor { conductor: conductor.clone() };
@@ -154,7 +155,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ForgetConductorRequest,
-    ) -> Result<v1::ForgetConductorResponse, ApiError> {
+    ) -> Result<v1::ForgetConductorResponse, RequestError> {
         let (caller, request) = requester.identify("forget_conductor", request)?;
         self.submit(
             caller,
@@ -168,7 +169,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::AddMemberRequest,
-    ) -> Result<v1::ChangeMembersResponse, ApiError> {
+    ) -> Result<v1::ChangeMembersResponse, RequestError> {
         let v1::AddMemberRequest { id, address } = request;
         if self.site().hosts.get(&id).is_some_and(|host| host.state > HostState::Active) {
             return Err(Invalid::new(
@@ -186,7 +187,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::PromoteMemberRequest,
-    ) -> Result<v1::ChangeMembersResponse, ApiError> {
+    ) -> Result<v1::ChangeMembersResponse, RequestError> {
         let change = Change::Promote { id: member_id(request.id)? };
         self.change_members(change).await
     }
@@ -195,7 +196,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::RemoveMemberRequest,
-    ) -> Result<v1::ChangeMembersResponse, ApiError> {
+    ) -> Result<v1::ChangeMembersResponse, RequestError> {
         let v1::RemoveMemberRequest { id, force } = request;
         let change = Change::Remove { id: member_id(id)?, force };
         self.change_members(change).await
@@ -205,7 +206,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::TakeSnapshotRequest,
-    ) -> Result<v1::TakeSnapshotResponse, ApiError> {
+    ) -> Result<v1::TakeSnapshotResponse, RequestError> {
         let log_index = self.ledger.snapshot().await.map_err(ledger_error::snapshotting)?;
         let member_id = self.config.member_id;
         Ok(v1::TakeSnapshotResponse { member_id, log_index })
@@ -215,9 +216,9 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::BackupRequest,
-    ) -> Result<ResponseStream<v1::BackupResponse>, ApiError> {
+    ) -> Result<ResponseStream<v1::BackupResponse>, RequestError> {
         let backup = self.ledger.backup().await.map_err(ledger_error::reading)?;
-        let slices = backup.ok_or(Failure::NoLeader)?.map(|slice| match slice {
+        let slices = backup.ok_or(ErrorKind::NoLeader)?.map(|slice| match slice {
             Ok(slice) => Ok(v1::BackupResponse { slice }),
             Err(error) => Err(ledger_error::loading(error)),
         });
@@ -230,7 +231,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::TransferLeaderRequest,
-    ) -> Result<v1::ChangeMembersResponse, ApiError> {
+    ) -> Result<v1::ChangeMembersResponse, RequestError> {
         let change = Change::TransferLeader { id: member_id(request.id)? };
         let mut response = self.change_members(change).await?;
         let deadline = Instant::now() + NEW_LEADER_DELAY;
@@ -249,14 +250,17 @@ impl Api {
         caller: Caller,
         conductor: &ConductorId,
         body: CommandBody,
-    ) -> Result<v1::Conductor, ApiError> {
+    ) -> Result<v1::Conductor, RequestError> {
         self.submit(caller, body).await?;
         let id = conductor.to_string();
         let changed = self.conductors().into_iter().find(|conductor| conductor.id == id);
-        changed.ok_or_else(|| ApiError::not_found("conductor", &id))
+        changed.ok_or_else(|| RequestError::not_found("conductor", &id))
     }
 
-    async fn change_members(&self, change: Change) -> Result<v1::ChangeMembersResponse, ApiError> {
+    async fn change_members(
+        &self,
+        change: Change,
+    ) -> Result<v1::ChangeMembersResponse, RequestError> {
         let changed = self.ledger.change(&change).await.map_err(ledger_error::changing)?.changed;
         Ok(v1::ChangeMembersResponse { changed, members: self.members().await })
     }
@@ -276,12 +280,12 @@ impl Api {
     }
 }
 
-fn conductor_id(id: &str) -> Result<ConductorId, ApiError> {
+fn conductor_id(id: &str) -> Result<ConductorId, RequestError> {
     Ok(ConductorId::try_new(id)
         .map_err(|invalid| Invalid { field: "conductor".to_owned(), ..invalid })?)
 }
 
-fn member_id(id: u64) -> Result<MemberId, ApiError> {
+fn member_id(id: u64) -> Result<MemberId, RequestError> {
     if id == 0 {
         return Err(Invalid::new("id", "0", "is not a member id; ids start at 1").into());
     }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bessemer_access::{Identity, Refusal, Who};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::{Command, CommandBody, FeatureLevel, Invalid};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, Failure};
 use futures::StreamExt;
 use prost::bytes::Bytes;
 use tokio::time::{Instant, interval, sleep_until};
@@ -37,7 +37,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ProposeRequest,
-    ) -> Result<v1::ProposeResponse, ApiError> {
+    ) -> Result<v1::ProposeResponse, RequestError> {
         check_level(request.feature_level)?;
         let conductor = conductor(&requester.who);
         let commands = decode(&request.commands)?;
@@ -57,7 +57,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::HeartbeatRequest,
-    ) -> Result<v1::HeartbeatResponse, ApiError> {
+    ) -> Result<v1::HeartbeatResponse, RequestError> {
         check_level(request.condition.as_ref().map_or(0, |it| it.feature_level))?;
         let caller = conductor(&requester.who);
         let conductor = ConductorId::try_new(&request.conductor_id)?;
@@ -102,7 +102,7 @@ fn conductor(who: &Who) -> Option<Identity> {
 impl Api {
     /// Checks that a conductor may submit this command, and does so under its own name. Users'
     /// commands go through other operations, which authenticate the user.
-    fn check_job(&self, caller: &Identity, command: &Command) -> Result<(), ApiError> {
+    fn check_job(&self, caller: &Identity, command: &Command) -> Result<(), RequestError> {
         if command.actor != caller.actor() {
             return Err(self.denied(caller, &format!("a command by `{}`", command.actor)));
         }
@@ -133,14 +133,14 @@ impl Api {
         }
     }
 
-    fn check_name(&self, caller: &Identity, conductor: &ConductorId) -> Result<(), ApiError> {
+    fn check_name(&self, caller: &Identity, conductor: &ConductorId) -> Result<(), RequestError> {
         if caller.name == conductor.as_str() {
             return Ok(());
         }
         Err(self.denied(caller, &format!("a request for conductor `{conductor}`")))
     }
 
-    fn denied(&self, caller: &Identity, what: &str) -> ApiError {
+    fn denied(&self, caller: &Identity, what: &str) -> RequestError {
         let refusal = Refusal::Denied {
             who: caller.to_string(),
             what: "bessemer.v1.ConductorService".to_owned(),
@@ -149,7 +149,7 @@ impl Api {
             ),
         };
         self.guard.note(&refusal);
-        Failure::from(refusal).into()
+        RequestError::from(refusal)
     }
 
     /// Records a heartbeat. Returns false if the conductor must register first.
@@ -206,7 +206,7 @@ impl Api {
     pub(super) fn keepalives<T: Clone + Send>(
         &self,
         message: T,
-    ) -> impl futures::Stream<Item = Result<T, ApiError>> + Send + use<T> {
+    ) -> impl futures::Stream<Item = Result<T, RequestError>> + Send + use<T> {
         let ledger = self.ledger.clone();
         IntervalStream::new(interval(KEEPALIVE_INTERVAL)).filter_map(move |_| {
             std::future::ready(ledger.status().leader.map(|_| Ok(message.clone())))
@@ -240,17 +240,17 @@ pub(super) fn slices(bytes: Bytes) -> impl Iterator<Item = Bytes> {
 }
 
 /// Refuses a conductor of another feature level, which would fold events differently.
-pub(super) fn check_level(level: u32) -> Result<(), ApiError> {
+pub(super) fn check_level(level: u32) -> Result<(), RequestError> {
     if FeatureLevel(level) == FeatureLevel::CURRENT {
         return Ok(());
     }
     let version = env!("CARGO_PKG_VERSION");
     let message =
         format!("the members run version {version}; restart this conductor with that version");
-    Err(Failure::Upgrading { message }.into())
+    Err(ErrorKind::Upgrading { message }.into())
 }
 
-pub(super) fn unencoded(error: &dyn std::fmt::Display) -> ApiError {
+pub(super) fn unencoded(error: &dyn std::fmt::Display) -> RequestError {
     tracing::error!(%error, "the state cannot be encoded");
-    Failure::Stored { what: "the state cannot be encoded".to_owned() }.into()
+    ErrorKind::Stored { what: "the state cannot be encoded".to_owned() }.into()
 }

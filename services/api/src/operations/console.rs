@@ -9,10 +9,11 @@ use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::queries::access::Refusal;
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1::console_request::Request as ConsoleMessage;
 use bessemer_proto::v1::{ConsoleRequest, ConsoleResponse, OpenConsole};
-use bessemer_wire::{ApiError, Failure, console};
+use bessemer_wire::console;
 use futures::stream::{once, try_unfold};
 use futures::{Stream, StreamExt, TryStreamExt};
 use tokio::time::interval;
@@ -33,14 +34,14 @@ impl Api {
         &self,
         requester: &Requester,
         mut requests: impl Stream<Item = ConsoleRequest> + Send + Unpin + 'static,
-    ) -> Result<Relayed<ConsoleResponse>, ApiError> {
+    ) -> Result<Relayed<ConsoleResponse>, RequestError> {
         let who = &requester.who;
-        let open = console::opening(requests.next().await).map_err(ApiError::from)?;
-        let reference: NodeReference = open.node.parse().map_err(Failure::Invalid)?;
+        let open = console::opening(requests.next().await).map_err(RequestError::from)?;
+        let reference: NodeReference = open.node.parse().map_err(ErrorKind::Invalid)?;
         let place = |state: &State| {
             let node = reference.find_for(who.project(), state)?;
             project::check_console(who.project(), state, node)?;
-            Ok::<_, ApiError>((node.id, conductor_address(state, node)?))
+            Ok::<_, RequestError>((node.id, conductor_address(state, node)?))
         };
         let (node, address) = self.look(Freshness::Latest, place).await??;
         let is_site_operator = who.project().is_none();
@@ -69,7 +70,7 @@ impl Api {
             let _closes_input = closes_input;
             tokio::select! {
                 failure = watched.lost() => failure,
-                () = stopping.cancelled() => Failure::Stopping.into(),
+                () = stopping.cancelled() => ErrorKind::Stopping.into(),
             }
         });
         let responses =
@@ -95,7 +96,7 @@ struct Access {
     ledger: Ledger,
     node: NodeId,
     project: Option<String>,
-    refusal: OnceLock<ApiError>,
+    refusal: OnceLock<RequestError>,
 }
 
 impl Access {
@@ -113,7 +114,7 @@ impl Access {
         self.refusal.get().is_none()
     }
 
-    async fn lost(&self) -> ApiError {
+    async fn lost(&self) -> RequestError {
         let mut checks = interval(POLL_PERIOD);
         while self.allows(|_, _, _| Ok(())) {
             checks.tick().await;

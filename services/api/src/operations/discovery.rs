@@ -6,8 +6,8 @@ use bessemer_domain::model::port::identifies;
 use bessemer_domain::model::site::settings;
 use bessemer_domain::queries::lookup::Evidence;
 use bessemer_domain::{CommandBody, Invalid};
+use bessemer_domain::{ErrorCode, RequestError};
 use bessemer_proto::v1::LookupRequest;
-use bessemer_wire::{ApiError, ErrorCode};
 use uuid::Uuid;
 
 use crate::operations::api::Api;
@@ -27,7 +27,7 @@ impl Api {
         &self,
         request: &LookupRequest,
         evidence: &Evidence,
-    ) -> Result<bool, ApiError> {
+    ) -> Result<bool, RequestError> {
         let Some(driver) = self.setting(settings::DISCOVERY_DRIVER) else { return Ok(false) };
         if request.system_uuid.len() > SYSTEM_UUID_BYTES_MAX {
             let reason = format!("is longer than {SYSTEM_UUID_BYTES_MAX} bytes");

@@ -4,9 +4,9 @@ pub(crate) mod filter;
 mod follow;
 
 use bessemer_access::Who;
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_domain::{Invalid, Revision, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, Failure};
 use futures::StreamExt;
 use futures::stream::once;
 use prost::Message;
@@ -27,7 +27,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::WatchRequest,
-    ) -> Result<ResponseStream<v1::WatchResponse>, ApiError> {
+    ) -> Result<ResponseStream<v1::WatchResponse>, RequestError> {
         let who = &requester.who;
         let clearance = Clearance::of(who);
         let is_person = matches!(who, Who::Known(known) if known.role.is_of_a_person());
@@ -67,7 +67,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ListEventsRequest,
-    ) -> Result<v1::ListEventsResponse, ApiError> {
+    ) -> Result<v1::ListEventsResponse, RequestError> {
         let state = self.state(Freshness::Latest).await?;
         let own = ProjectEvents::try_new(
             requester.who.project(),
@@ -82,13 +82,13 @@ impl Api {
 
     /// Returns `after`, or fails if this member has deleted later events. Revision 0 starts at the
     /// oldest retained event.
-    fn kept(&self, after: Revision) -> Result<Revision, ApiError> {
+    fn kept(&self, after: Revision) -> Result<Revision, RequestError> {
         let dropped = self.ledger.dropped().revision;
         if after == Revision(0) || after >= dropped {
             return Ok(after);
         }
         let what = format!("the first events after revision {after}");
-        Err(Failure::EventsDropped { what, first: dropped.next().0 }.into())
+        Err(ErrorKind::EventsDropped { what, first: dropped.next().0 }.into())
     }
 
     fn event_page(
@@ -96,7 +96,7 @@ impl Api {
         request: v1::ListEventsRequest,
         state: &State,
         mut own: ProjectEvents,
-    ) -> Result<v1::ListEventsResponse, ApiError> {
+    ) -> Result<v1::ListEventsResponse, RequestError> {
         let size = page::size(request.page_size);
         let filter = Filter::try_new(request.filter.unwrap_or_default(), state)?;
         let dropped = self.ledger.dropped();
@@ -147,7 +147,7 @@ impl Api {
 }
 
 /// Validates that a field's revision is not beyond the tip.
-pub(crate) fn reached(field: &str, revision: u64, state: &State) -> Result<Revision, ApiError> {
+pub(crate) fn reached(field: &str, revision: u64, state: &State) -> Result<Revision, RequestError> {
     let newest = state.tip().revision;
     if revision > newest.0 {
         let restored = state.restored().map_or("", |_| "; the cluster was restored from a backup");

@@ -1,11 +1,11 @@
 //! The fleet's firmware, and readings on request.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::selector::Selector;
 use bessemer_domain::queries::firmware::{by_model, unusable_baselines};
 use bessemer_domain::queries::mistakes::of_selector;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::{message, v1};
-use bessemer_wire::ApiError;
 use bessemer_wire::firmware::model_to_proto;
 
 use crate::operations::api::{Api, Freshness};
@@ -19,7 +19,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetFleetFirmwareRequest,
-    ) -> Result<v1::FleetFirmware, ApiError> {
+    ) -> Result<v1::FleetFirmware, RequestError> {
         fleet_firmware(&self.state(Freshness::Latest).await?, &request)
     }
 
@@ -27,7 +27,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::RefreshFirmwareRequest,
-    ) -> Result<v1::RefreshFirmwareResponse, ApiError> {
+    ) -> Result<v1::RefreshFirmwareResponse, RequestError> {
         let state = self.state(Freshness::Latest).await?;
         let node = request.node.parse::<NodeReference>()?.find(&state)?;
         conductors::read_firmware(&self.transport, &conductor_address(&state, node)?, node).await
@@ -37,14 +37,14 @@ impl Api {
 pub(crate) fn fleet_firmware(
     state: &State,
     request: &v1::GetFleetFirmwareRequest,
-) -> Result<v1::FleetFirmware, ApiError> {
+) -> Result<v1::FleetFirmware, RequestError> {
     let selector = match request.selector.trim() {
         "" => Selector::default(),
         text => text.parse()?,
     };
     let runbook = match request.runbook.as_str() {
         "" => None,
-        name => Some(state.runbook(name).ok_or_else(|| ApiError::not_found("runbook", name))?),
+        name => Some(state.runbook(name).ok_or_else(|| RequestError::not_found("runbook", name))?),
     };
     if runbook.is_some_and(|it| state.baseline(it).is_none()) {
         let reason = "names no firmware version and no BIOS setting, so nothing can be compared";

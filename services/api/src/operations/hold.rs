@@ -1,10 +1,10 @@
 //! Lists and releases the holds of a restore.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::PowerState;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 
 use super::api::{Api, Freshness};
 use super::caller::Requester;
@@ -15,7 +15,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::ListHoldsRequest,
-    ) -> Result<v1::Holds, ApiError> {
+    ) -> Result<v1::Holds, RequestError> {
         let state = self.state(Freshness::Latest).await?;
         Ok(holds(&state, &state, state.nodes().map(|node| node.id)))
     }
@@ -24,14 +24,14 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ReleaseHoldsRequest,
-    ) -> Result<v1::Holds, ApiError> {
+    ) -> Result<v1::Holds, RequestError> {
         let (caller, request) = requester.identify("release_holds", request)?;
         if request.nodes.is_empty() {
             return Err(Invalid::new("nodes", "", "is required; ListHolds lists them").into());
         }
         let before = self.state(Freshness::Latest).await?;
         let id = |reference: &String| reference.parse::<NodeReference>()?.id(&before);
-        let nodes = request.nodes.iter().map(id).collect::<Result<Vec<_>, ApiError>>()?;
+        let nodes = request.nodes.iter().map(id).collect::<Result<Vec<_>, RequestError>>()?;
         let body = CommandBody::ReleaseHolds {
             nodes: nodes.clone(),
             resume: request.resume,

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::site::{Site, SiteCommand};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::prepare_image_response::Update;
-use bessemer_wire::{ApiError, deployment, time};
+use bessemer_wire::{deployment, from_status, time};
 use futures::StreamExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,10 +26,10 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::PrepareImageRequest,
-    ) -> Result<Relayed<v1::PrepareImageResponse>, ApiError> {
+    ) -> Result<Relayed<v1::PrepareImageResponse>, RequestError> {
         // An invalid request is refused even if no cache is reachable.
         deployment::image_spec_from_proto(&request.image.clone().unwrap_or_default())
-            .map_err(|invalid| ApiError::from(invalid.under("image")))?;
+            .map_err(|invalid| RequestError::from(invalid.under("image")))?;
         // The later request takes a name, also from one that had a clock which was ahead.
         let previous = self.site().image_names.get(&request.name).map(|it| it.at);
         let named_at =
@@ -51,7 +52,7 @@ impl Api {
             }
             let last = prepared
                 .map(|image| v1::PrepareImageResponse { update: Some(Update::Image(image)) });
-            sender.send(last.map_err(ApiError::from)).await.ok();
+            sender.send(last.map_err(from_status)).await.ok();
         });
         // A refusal is the error of the call, and not the first item of its stream.
         let mut responses = ReceiverStream::new(responses);
@@ -64,15 +65,15 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetImageRequest,
-    ) -> Result<v1::Image, ApiError> {
-        Ok(self.current_caches().await.get(&request.image).await?)
+    ) -> Result<v1::Image, RequestError> {
+        self.current_caches().await.get(&request.image).await.map_err(from_status)
     }
 
     pub(crate) async fn list_images(
         &self,
         _requester: &Requester,
         _request: v1::ListImagesRequest,
-    ) -> Result<v1::ListImagesResponse, ApiError> {
+    ) -> Result<v1::ListImagesResponse, RequestError> {
         let images = self.current_caches().await.list().await?;
         Ok(v1::ListImagesResponse { images })
     }
@@ -81,7 +82,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::VerifyImageRequest,
-    ) -> Result<Relayed<v1::VerifyImageResponse>, ApiError> {
+    ) -> Result<Relayed<v1::VerifyImageResponse>, RequestError> {
         let progress = self.image_caches().verify(&request.image).await?;
         Ok(progress.take_until(self.stopping.clone().cancelled_owned()).boxed())
     }
@@ -90,12 +91,15 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::PinImageRequest,
-    ) -> Result<v1::Image, ApiError> {
+    ) -> Result<v1::Image, RequestError> {
         let v1::PinImageRequest { image: reference, pinned } = request;
         let caches = self.current_caches().await;
         let image = match caches.get(&reference).await {
             Ok(image) => image,
-            Err(error) => lost_pin(&caches.site, &reference).filter(|_| !pinned).ok_or(error)?,
+            Err(error) => lost_pin(&caches.site, &reference)
+                .filter(|_| !pinned)
+                .ok_or(error)
+                .map_err(from_status)?,
         };
         let id = &image.manifest_digest;
         self.change_site(
@@ -112,9 +116,9 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::EvictImageRequest,
-    ) -> Result<v1::EvictImageResponse, ApiError> {
+    ) -> Result<v1::EvictImageResponse, RequestError> {
         let caches = self.current_caches().await;
-        let image = caches.get(&request.image).await?;
+        let image = caches.get(&request.image).await.map_err(from_status)?;
         let id = image.manifest_digest.clone();
         // The caches check the pin, and one of them may be behind.
         if let Some(pinned) = caches.site.image_pins.get(&id) {
@@ -122,7 +126,7 @@ impl Api {
         }
         let responses = caches.evict(&id, request.force).await;
         let missed = responses.unreachable.clone();
-        responses.all()?;
+        responses.all().map_err(from_status)?;
         if !missed.is_empty() {
             self.change_site(
                 Caller::once(requester.who.actor()),

@@ -1,10 +1,11 @@
 //! Inspection rules.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::inspection::InspectionRuleSpec;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, inspection_rule};
+use bessemer_wire::inspection_rule;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -28,7 +29,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateInspectionRuleRequest,
-    ) -> Result<v1::InspectionRule, ApiError> {
+    ) -> Result<v1::InspectionRule, RequestError> {
         let (caller, request) = requester.identify("create_inspection_rule", request)?;
         let id = new_id(&request.id)?.into();
         let spec = inspection_rule::spec_from_proto(request.spec.as_ref());
@@ -41,7 +42,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetInspectionRuleRequest,
-    ) -> Result<v1::InspectionRule, ApiError> {
+    ) -> Result<v1::InspectionRule, RequestError> {
         INSPECTION_RULES.get(self, &request.rule, request.stale_ok).await
     }
 
@@ -49,7 +50,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ListInspectionRulesRequest,
-    ) -> Result<v1::ListInspectionRulesResponse, ApiError> {
+    ) -> Result<v1::ListInspectionRulesResponse, RequestError> {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let state = self.state(freshness).await?;
         let mut rules: Vec<_> = state.inspection_rules().iter().collect();
@@ -62,7 +63,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdateInspectionRuleRequest,
-    ) -> Result<v1::InspectionRule, ApiError> {
+    ) -> Result<v1::InspectionRule, RequestError> {
         let (caller, request) = requester.identify("update_inspection_rule", request)?;
         let spec = inspection_rule::spec_from_proto(request.spec.as_ref());
         let spec = Box::new(spec?);
@@ -77,7 +78,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeleteInspectionRuleRequest,
-    ) -> Result<v1::DeleteInspectionRuleResponse, ApiError> {
+    ) -> Result<v1::DeleteInspectionRuleResponse, RequestError> {
         let (caller, request) = requester.identify("delete_inspection_rule", request)?;
         let delete = |state: &State| {
             Ok(Edit::Delete { id: find(state.inspection_rules(), &request.rule)?.id })

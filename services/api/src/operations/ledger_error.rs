@@ -1,96 +1,97 @@
 //! Maps ledger errors to API failures.
 
 use bessemer_domain::Invalid;
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_ledger::{
     ChangeError, MemberId, ProposeError, ReadError, SnapshotError, StoreError, WatchError,
 };
-use bessemer_wire::{ApiError, Failure};
 
-pub(crate) fn proposing(error: ProposeError) -> ApiError {
+pub(crate) fn proposing(error: ProposeError) -> RequestError {
     match error {
-        ProposeError::NoLeader { .. } => Failure::NoLeader,
+        ProposeError::NoLeader { .. } => ErrorKind::NoLeader,
         ProposeError::TimedOut { waited } => {
-            Failure::TimedOut { operation: "the commit", limit: waited }
+            ErrorKind::TimedOut { operation: "the commit".to_owned(), limit: waited }
         }
-        ProposeError::TooLarge { count, count_max, size_bytes, size_bytes_max } => Invalid::new(
-            "commands",
-            &format!("{count} commands of {size_bytes} bytes"),
-            format!("are more than {count_max} commands or {size_bytes_max} bytes; split them"),
-        )
-        .into(),
+        ProposeError::TooLarge { count, count_max, size_bytes, size_bytes_max } => {
+            ErrorKind::Invalid(Invalid::new(
+                "commands",
+                &format!("{count} commands of {size_bytes} bytes"),
+                format!("are more than {count_max} commands or {size_bytes_max} bytes; split them"),
+            ))
+        }
         ProposeError::TooDeep { levels_max } => {
             let reason = format!("have more than {levels_max} levels of objects and lists");
-            Invalid::new("commands", "…", reason).into()
+            ErrorKind::Invalid(Invalid::new("commands", "…", reason))
         }
-        ProposeError::Stopped { .. } => Failure::Stopping,
+        ProposeError::Stopped { .. } => ErrorKind::Stopping,
     }
     .into()
 }
 
-pub(crate) fn reading(error: ReadError) -> ApiError {
+pub(crate) fn reading(error: ReadError) -> RequestError {
     match error {
-        ReadError::NoLeader { .. } => Failure::NoLeader,
-        ReadError::Stopped { .. } => Failure::Stopping,
+        ReadError::NoLeader { .. } => ErrorKind::NoLeader,
+        ReadError::Stopped { .. } => ErrorKind::Stopping,
     }
     .into()
 }
 
-pub(crate) fn snapshotting(error: SnapshotError) -> ApiError {
+pub(crate) fn snapshotting(error: SnapshotError) -> RequestError {
     match error {
         SnapshotError::TimedOut { waited } => {
-            Failure::TimedOut { operation: "the snapshot", limit: waited }
+            ErrorKind::TimedOut { operation: "the snapshot".to_owned(), limit: waited }
         }
-        SnapshotError::Stopped { .. } => Failure::Stopping,
+        SnapshotError::Stopped { .. } => ErrorKind::Stopping,
     }
     .into()
 }
 
-pub(crate) fn changing(error: ChangeError) -> ApiError {
+pub(crate) fn changing(error: ChangeError) -> RequestError {
     let message = error.to_string();
     let ids = |members: Vec<MemberId>| members.into_iter().map(|id| id.0).collect();
     match error {
-        ChangeError::Unknown { id, .. } => Failure::MemberNotFound { id: id.0, message },
+        ChangeError::Unknown { id, .. } => ErrorKind::MemberNotFound { id: id.0, message },
         ChangeError::Address { address } => {
-            Invalid::new("address", &address, "is not of the form HOST:PORT").into()
+            ErrorKind::Invalid(Invalid::new("address", &address, "is not of the form HOST:PORT"))
         }
         ChangeError::Taken { holder, held, .. } => {
-            Failure::MemberTaken { holder: holder.0, address: held, message }
+            ErrorKind::MemberTaken { holder: holder.0, address: held, message }
         }
-        ChangeError::Learner { id } => Failure::MemberNotReady { id: id.0, lag: None, message },
-        ChangeError::Behind { id, lag, .. } => Failure::MemberNotReady { id: id.0, lag, message },
+        ChangeError::Learner { id } => ErrorKind::MemberNotReady { id: id.0, lag: None, message },
+        ChangeError::Behind { id, lag, .. } => ErrorKind::MemberNotReady { id: id.0, lag, message },
         ChangeError::LastVoter { .. } => {
-            Failure::QuorumAtRisk { up: Vec::new(), down: Vec::new(), message }
+            ErrorKind::QuorumAtRisk { up: Vec::new(), down: Vec::new(), message }
         }
         ChangeError::Quorum { up, down, .. } => {
-            Failure::QuorumAtRisk { up: ids(up), down: ids(down), message }
+            ErrorKind::QuorumAtRisk { up: ids(up), down: ids(down), message }
         }
-        ChangeError::TimedOut { .. } => Failure::ChangeUnfinished { message },
-        ChangeError::Stopped { .. } => Failure::Stopping,
+        ChangeError::TimedOut { .. } => ErrorKind::ChangeUnfinished { message },
+        ChangeError::Stopped { .. } => ErrorKind::Stopping,
     }
     .into()
 }
 
 /// The details are for the operator of this member, not for the caller.
-pub(crate) fn loading(error: StoreError) -> ApiError {
+pub(crate) fn loading(error: StoreError) -> RequestError {
     if !matches!(error, StoreError::Dropped { .. }) {
         tracing::error!(%error, "stored events cannot be read");
     }
     match error {
-        StoreError::Dropped { after, first } => Failure::EventsDropped {
+        StoreError::Dropped { after, first } => ErrorKind::EventsDropped {
             what: format!("the first events after revision {after}"),
             first: first.0,
         },
-        StoreError::Io { .. } => Failure::Stored { what: "the disk failed".to_owned() },
+        StoreError::Io { .. } => ErrorKind::Stored { what: "the disk failed".to_owned() },
         StoreError::Corrupt { record, .. } => {
-            Failure::Stored { what: format!("{record} is corrupt") }
+            ErrorKind::Stored { what: format!("{record} is corrupt") }
         }
     }
     .into()
 }
 
-pub(crate) fn watching(error: WatchError) -> ApiError {
+pub(crate) fn watching(error: WatchError) -> RequestError {
     match error {
         WatchError::Store(error) => loading(error),
-        WatchError::Stopped { .. } => Failure::Stopping.into(),
+        WatchError::Stopped { .. } => ErrorKind::Stopping.into(),
     }
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::operation::{Operation, OperationKind};
 use bessemer_domain::{Invalid, State, Timestamp};
 use bessemer_proto::{message, v1};
-use bessemer_wire::{ApiError, time};
+use bessemer_wire::time;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -47,14 +48,14 @@ impl Cursor {
     }
 }
 
-type LogResponses = Vec<(String, Result<v1::ReadLogsResponse, ApiError>)>;
+type LogResponses = Vec<(String, Result<v1::ReadLogsResponse, RequestError>)>;
 
 impl Api {
     pub(crate) async fn get_node_logs(
         &self,
         _requester: &Requester,
         request: v1::GetNodeLogsRequest,
-    ) -> Result<v1::NodeLogs, ApiError> {
+    ) -> Result<v1::NodeLogs, RequestError> {
         let mut cursor = Cursor::parse(&request.cursor)?;
         let state = self.state(Freshness::Latest).await?;
         let (node, named) = subject(&state, &request)?;
@@ -122,7 +123,7 @@ impl Api {
 fn subject<'a>(
     state: &'a State,
     request: &v1::GetNodeLogsRequest,
-) -> Result<(NodeId, Option<&'a Operation>), ApiError> {
+) -> Result<(NodeId, Option<&'a Operation>), RequestError> {
     let named = Some(&request.operation).filter(|id| !id.is_empty());
     let named = named.map(|id| operation::find(None, state, id)).transpose()?;
     let node = match (named, request.node.parse::<NodeReference>()) {

@@ -5,9 +5,9 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::queries::lookup::{self, Evidence, Lookup};
 use bessemer_domain::{CommandBody, Invalid, Reason, State};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::v1;
 use bessemer_runtime::contacts::{self, Contact};
-use bessemer_wire::{ApiError, Failure};
 use sha2::{Digest, Sha256};
 
 use crate::operations::api::{Api, Freshness};
@@ -24,7 +24,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::LookupRequest,
-    ) -> Result<v1::LookupResponse, ApiError> {
+    ) -> Result<v1::LookupResponse, RequestError> {
         let (state, node) = self.node_of_machine(&request).await?;
         if state.awaits_jump(&node, &digest(&request.token)) {
             return Ok(v1::LookupResponse { start_kernel: true, ..Default::default() });
@@ -48,7 +48,7 @@ impl Api {
     pub(crate) async fn node_of_machine(
         &self,
         request: &v1::LookupRequest,
-    ) -> Result<(State, Node), ApiError> {
+    ) -> Result<(State, Node), RequestError> {
         let evidence = evidence(request)?;
         let mut state = self.state(Freshness::Latest).await?;
         if lookup::find(&state, &evidence) == Lookup::Unknown
@@ -62,7 +62,7 @@ impl Api {
             Lookup::Unknown => {
                 let text = format!("no node has {}", described());
                 Contact::new(contacts::LOOKUP, None, "", &text).record();
-                Err(ApiError::not_found("node", &described()))
+                Err(RequestError::not_found("node", &described()))
             }
             Lookup::Conflict { nodes, message } => {
                 self.record_conflict(&nodes, &message).await;
@@ -101,7 +101,7 @@ impl Api {
         state: &State,
         node: &Node,
         presented: &str,
-    ) -> Result<String, ApiError> {
+    ) -> Result<String, RequestError> {
         let held_digest = (!presented.is_empty()).then(|| digest(presented));
         let bound = node.agent.as_ref().map(|agent| &agent.token_digest);
         if bound.is_some() && bound == held_digest.as_ref() {
@@ -112,7 +112,7 @@ impl Api {
             CommandBody::BindAgent { node: node.id, token_digest: digest(&token), held_digest };
         let caller = Caller::once(format!("agent/{}", node.id));
         // Unexpected agents retry forever, so keep commands that would be rejected out of the log.
-        state.try_command(&caller.clone().command(body.clone())).inspect_err(|rejection| {
+        state.check(&caller.clone().command(body.clone())).inspect_err(|rejection| {
             Contact::new(contacts::LOOKUP, None, &node.id.to_string(), &rejection.to_string())
                 .record();
         })?;
@@ -125,7 +125,7 @@ impl Api {
         state: &State,
         node: &Node,
         identity: SystemIdentity,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let is_new =
             identity != SystemIdentity::default() && state.agent_identity(node.id).is_none();
         let observation = Box::new(Observation::AgentIdentity(identity));
@@ -137,7 +137,7 @@ impl Api {
     }
 
     /// Ends the wait for an agent: the node's BMC has booted another machine, and would again.
-    async fn fail_step(&self, node: &Node, message: &str) -> Result<(), ApiError> {
+    async fn fail_step(&self, node: &Node, message: &str) -> Result<(), RequestError> {
         let waiting = node.current_step().filter(|(.., planned)| {
             node.agent.is_none()
                 && planned.step.waits_for_agent()
@@ -186,12 +186,12 @@ fn described(addresses: &[MacAddress], request: &v1::LookupRequest) -> String {
 }
 
 /// The address of the node's conductor.
-pub(crate) fn conductor_address(state: &State, node: &Node) -> Result<String, ApiError> {
+pub(crate) fn conductor_address(state: &State, node: &Node) -> Result<String, RequestError> {
     state
         .owner(node)
         .and_then(|owner| state.conductor(owner))
         .map(|conductor| conductor.registration.address.clone())
-        .ok_or_else(|| Failure::NoConductorOnline { node: node.label() }.into())
+        .ok_or_else(|| ErrorKind::NoConductorOnline { node: node.label() }.into())
 }
 
 fn draw_token() -> String {

@@ -19,6 +19,7 @@ mod update;
 mod vif;
 mod watch;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{CommandId, NodeId};
 use bessemer_domain::model::node::{ManagementChange, Node};
@@ -27,7 +28,7 @@ use bessemer_domain::queries::warnings::of_order;
 use bessemer_domain::{CommandBody, State, Subject};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
-use bessemer_wire::{ApiError, node};
+use bessemer_wire::node;
 
 pub(super) use self::list::history_id;
 use crate::operations::api::{Api, Freshness};
@@ -48,7 +49,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeleteNodeRequest,
-    ) -> Result<v1::DeleteNodeResponse, ApiError> {
+    ) -> Result<v1::DeleteNodeResponse, RequestError> {
         let (caller, request) = requester.identify("delete_node", request)?;
         let expected_version = expected(request.version);
         self.mutate(caller, &request.node, Freshness::Any, |_, node| {
@@ -62,7 +63,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         self.verb("manage_node", requester, request, ProvisionVerb::Manage).await
     }
 
@@ -70,7 +71,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         self.verb("inspect_node", requester, request, ProvisionVerb::Inspect).await
     }
 
@@ -78,7 +79,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CleanNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("clean_node", request)?;
         self.order(requester, caller, Action::Clean(request), Terms::default()).await
     }
@@ -87,7 +88,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         self.verb("provide_node", requester, request, ProvisionVerb::Provide).await
     }
 
@@ -95,7 +96,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("reset_observed_node", request)?;
         let expected_version = expected(request.version);
         let node = self
@@ -110,7 +111,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("make_node_available", request)?;
         if request.version != 0 {
             return Err(bessemer_domain::Invalid::new(
@@ -132,7 +133,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         self.verb("undeploy_node", requester, request, ProvisionVerb::Undeploy).await
     }
 
@@ -140,7 +141,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         self.verb("abort_node", requester, request, ProvisionVerb::Abort).await
     }
 
@@ -148,7 +149,7 @@ impl Api {
         &self,
         requester: &Requester,
         mut request: v1::RescueNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         // Remove the password first: the fingerprint is stored, and must not depend on it.
         let password = std::mem::take(&mut request.rescue_password);
         let (caller, request) = requester.identify("rescue_node", request)?;
@@ -161,7 +162,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         self.verb("unrescue_node", requester, request, ProvisionVerb::Unrescue).await
     }
 
@@ -169,7 +170,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ServiceNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("service_node", request)?;
         self.order(requester, caller, Action::Service(request), Terms::default()).await
     }
@@ -178,7 +179,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         self.verb("unhold_node", requester, request, ProvisionVerb::Unhold).await
     }
 
@@ -186,7 +187,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodePowerRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("set_node_power", request)?;
         let body = |state: &State, node| {
             order::check_holder(state, node)?;
@@ -201,7 +202,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodePowerRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("set_node_power", request)?;
         let body = |_: &State, node| Ok(order::power(node, &request)?);
         self.order_node(requester, caller, &request.node, body).await
@@ -211,7 +212,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodeIndicatorRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("set_node_indicator", request)?;
         let change = ManagementChange::Indicator(request.state.parse()?);
         self.set_management(requester, caller, &request.node, request.version, change).await
@@ -221,7 +222,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodeBootModeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("set_node_boot_mode", request)?;
         let change = ManagementChange::BootMode(request.boot_mode.parse()?);
         self.set_management(requester, caller, &request.node, request.version, change).await
@@ -231,7 +232,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodeSecureBootRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("set_node_secure_boot", request)?;
         let change = ManagementChange::SecureBoot(request.enabled);
         self.set_management(requester, caller, &request.node, request.version, change).await
@@ -241,7 +242,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodeVirtualMediaRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("set_node_virtual_media", request)?;
         let change =
             ManagementChange::VirtualMedia(Some(request.image_url).filter(|it| !it.is_empty()));
@@ -252,7 +253,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodeMaintenanceRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("set_node_maintenance", request)?;
         let expected_version = expected(request.version);
         let node = self
@@ -272,7 +273,7 @@ impl Api {
         requester: &Requester,
         request: v1::NodeVerbRequest,
         verb: ProvisionVerb,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify(operation, request)?;
         self.start(requester, caller, &request.node, request.version, verb).await
     }
@@ -284,7 +285,7 @@ impl Api {
         node: &str,
         version: u64,
         verb: ProvisionVerb,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let expected_version = expected(version);
         let mut warnings = Vec::new();
         let body = |state: &State, node| {
@@ -306,7 +307,7 @@ impl Api {
         node: &str,
         version: u64,
         change: ManagementChange,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let expected_version = expected(version);
         let body =
             |_: &State, node| Ok(CommandBody::SetManagement { node, expected_version, change });
@@ -319,8 +320,8 @@ impl Api {
         requester: &Requester,
         mut caller: Caller,
         reference: &str,
-        body: impl FnOnce(&State, NodeId) -> Result<CommandBody, ApiError>,
-    ) -> Result<v1::Node, ApiError> {
+        body: impl FnOnce(&State, NodeId) -> Result<CommandBody, RequestError>,
+    ) -> Result<v1::Node, RequestError> {
         let id = caller.command_id;
         if caller.fingerprint != 0 {
             let check = |state: &State| caller.check_not_repeated(state);
@@ -329,14 +330,14 @@ impl Api {
         // A retry is not checked again: its order may have ended the project's lease.
         let accepted = self.ledger.look(|state| {
             let kept = state.operations().get(id)?;
-            let is_retry = state.first_result(id, caller.fingerprint)?.is_ok();
+            let is_retry = state.first_outcome(id, caller.fingerprint)?.is_ok();
             (is_retry && may_follow(Some(requester.who.project()?), state, kept))
                 .then_some(kept.node)
         });
         if let Some(node) = accepted {
             return self
                 .node_with_operation(requester, node, Some(id))
-                .map_err(|_| caller.repeated().into());
+                .map_err(|_| caller.repeated());
         }
         let node = self.mutate(caller, reference, Freshness::Any, body).await?;
         self.node_with_operation(requester, node, Some(id))
@@ -351,8 +352,8 @@ impl Api {
         caller: Caller,
         reference: &str,
         freshness: Freshness,
-        body: impl FnOnce(&State, NodeId) -> Result<CommandBody, ApiError>,
-    ) -> Result<NodeId, ApiError> {
+        body: impl FnOnce(&State, NodeId) -> Result<CommandBody, RequestError>,
+    ) -> Result<NodeId, RequestError> {
         let reference: NodeReference = reference.parse()?;
         // Name resolution and ownership checks need the latest state.
         let freshness = match reference {
@@ -361,7 +362,7 @@ impl Api {
         };
         let decided = self.look(freshness, |state| {
             let is_free = caller.project.is_none();
-            let first = state.first_result(caller.command_id, caller.fingerprint);
+            let first = state.first_outcome(caller.command_id, caller.fingerprint);
             if let Some(first) = first.filter(|_| is_free) {
                 let node = match first?.subject {
                     Some(Subject::Node(node)) => node,
@@ -377,7 +378,7 @@ impl Api {
             let body = body(state, node)?;
             project::check_change(caller.project.as_deref(), state, node, &body)?;
             let body = body.for_project(caller.project.as_deref());
-            Ok::<_, ApiError>((node, Some(body)))
+            Ok::<_, RequestError>((node, Some(body)))
         });
         let (node, body) = decided.await??;
         if let Some(body) = body {
@@ -387,7 +388,11 @@ impl Api {
     }
 
     /// The node after a command that this member has applied.
-    fn committed_node(&self, requester: &Requester, node: NodeId) -> Result<v1::Node, ApiError> {
+    fn committed_node(
+        &self,
+        requester: &Requester,
+        node: NodeId,
+    ) -> Result<v1::Node, RequestError> {
         self.node_with_operation(requester, node, None)
     }
 
@@ -396,7 +401,7 @@ impl Api {
         requester: &Requester,
         node: NodeId,
         operation: Option<CommandId>,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let project = requester.who.project();
         self.ledger.look(|state| {
             let node = NodeReference::Id(node).find_for(project, state)?;
@@ -410,6 +415,6 @@ impl Api {
     }
 }
 
-fn known(state: &State, node: NodeId) -> Result<&Node, ApiError> {
-    state.node(node).ok_or_else(|| ApiError::not_found("node", &node.to_string()))
+fn known(state: &State, node: NodeId) -> Result<&Node, RequestError> {
+    state.node(node).ok_or_else(|| RequestError::not_found("node", &node.to_string()))
 }

@@ -9,10 +9,10 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Verb;
 use bessemer_domain::model::operation::{Operation, OperationKind};
 use bessemer_domain::{Cause, Details, Invalid, Revision, State};
+use bessemer_domain::{ErrorCode, RequestError};
 use bessemer_proto::{message, v1};
 use bessemer_runtime::deadline;
 use bessemer_wire::operation::{STATES, state_of, to_proto};
-use bessemer_wire::{ApiError, ErrorCode};
 use futures::StreamExt;
 use futures::stream::try_unfold;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -36,12 +36,12 @@ pub(super) fn find<'a>(
     project: Option<&str>,
     state: &'a State,
     id: &str,
-) -> Result<&'a Operation, ApiError> {
+) -> Result<&'a Operation, RequestError> {
     let parsed = id.parse().map_err(|it| Invalid { field: "operation".to_owned(), ..it })?;
     let found = state.operations().get(parsed);
     found
         .filter(|it| may_follow(project, state, it))
-        .ok_or_else(|| ApiError::not_found("operation", id))
+        .ok_or_else(|| RequestError::not_found("operation", id))
 }
 
 pub(super) fn may_follow(project: Option<&str>, state: &State, operation: &Operation) -> bool {
@@ -58,7 +58,11 @@ struct Filter {
 }
 
 impl Filter {
-    fn try_new(who: &Who, state: &State, wanted: v1::OperationFilter) -> Result<Self, ApiError> {
+    fn try_new(
+        who: &Who,
+        state: &State,
+        wanted: v1::OperationFilter,
+    ) -> Result<Self, RequestError> {
         if let Some(unknown) = wanted.states.iter().find(|it| !STATES.contains(&it.as_str())) {
             let reason = format!("is not one of: {}", STATES.join(", "));
             return Err(Invalid::new("filter.states", unknown, reason).into());
@@ -93,7 +97,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetOperationRequest,
-    ) -> Result<v1::Operation, ApiError> {
+    ) -> Result<v1::Operation, RequestError> {
         let project = requester.who.project();
         let read = |state: &State| Ok(to_proto(state, find(project, state, &request.operation)?));
         self.look(Freshness::Latest, read).await?
@@ -103,7 +107,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetOperationRequest,
-    ) -> Result<v1::Operation, ApiError> {
+    ) -> Result<v1::Operation, RequestError> {
         let due = Instant::now() + deadline::limit(KEEPALIVE);
         let mut tips = self.ledger.applied();
         let read = |state: &State| {
@@ -125,9 +129,9 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetOperationRequest,
-    ) -> Result<v1::Operation, ApiError> {
+    ) -> Result<v1::Operation, RequestError> {
         let id = request.operation.as_str();
-        let not_cancellable = |error: ApiError| {
+        let not_cancellable = |error: RequestError| {
             error.because(Details::from(Cause::NotCancellable).with("operation", id))
         };
         // The abort is bound to the version at which the operation ran, and each step changes that.
@@ -160,7 +164,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ListOperationsRequest,
-    ) -> Result<v1::ListOperationsResponse, ApiError> {
+    ) -> Result<v1::ListOperationsResponse, RequestError> {
         let last = page::after(&request.page_token)?;
         let end = Revision(last.map_or(u64::MAX, |key| key.as_u64_pair().1));
         let state = self.state(Freshness::Latest).await?;
@@ -189,7 +193,7 @@ impl Api {
         self: &Arc<Self>,
         requester: &Requester,
         request: v1::WatchOperationsRequest,
-    ) -> Result<ResponseStream<v1::WatchOperationsResponse>, ApiError> {
+    ) -> Result<ResponseStream<v1::WatchOperationsResponse>, RequestError> {
         let state = self.state(Freshness::Latest).await?;
         let filter = Filter::try_new(&requester.who, &state, request.filter.unwrap_or_default())?;
         let is_known = request.after_revision <= state.tip().revision.0
@@ -242,7 +246,7 @@ impl Watcher {
     }
 
     /// Returns when there is something to send, or a keepalive is due.
-    async fn wait(&mut self) -> Result<(), ApiError> {
+    async fn wait(&mut self) -> Result<(), RequestError> {
         let due = Instant::now() + KEEPALIVE;
         let mut tips = self.api.ledger.applied();
         while self.pending.is_empty() && Instant::now() < due {

@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::port::{Port, PortChange, PortSpec};
 use bessemer_domain::model::resource::{Edit, Spec};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, json, port};
+use bessemer_wire::{json, port};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -39,9 +40,9 @@ fn message_for(project: Option<&str>, state: &State, port: &Port) -> Option<v1::
     Some(message)
 }
 
-fn read(project: Option<&str>, state: &State, reference: &str) -> Result<v1::Port, ApiError> {
+fn read(project: Option<&str>, state: &State, reference: &str) -> Result<v1::Port, RequestError> {
     let message = message_for(project, state, find(state.ports(), reference)?);
-    message.ok_or_else(|| ApiError::not_found(PortSpec::KIND, reference))
+    message.ok_or_else(|| RequestError::not_found(PortSpec::KIND, reference))
 }
 
 impl Api {
@@ -49,7 +50,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreatePortRequest,
-    ) -> Result<v1::Port, ApiError> {
+    ) -> Result<v1::Port, RequestError> {
         let project = requester.who.project();
         let (caller, request) = requester.identify("create_port", request)?;
         let id = new_id(&request.id)?.into();
@@ -67,7 +68,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetPortRequest,
-    ) -> Result<v1::Port, ApiError> {
+    ) -> Result<v1::Port, RequestError> {
         let look = |state: &State| read(requester.who.project(), state, &request.port);
         self.look(Freshness::unless_stale_ok(request.stale_ok), look).await?
     }
@@ -76,7 +77,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ListPortsRequest,
-    ) -> Result<v1::ListPortsResponse, ApiError> {
+    ) -> Result<v1::ListPortsResponse, RequestError> {
         let project = requester.who.project();
         let after = page::after(&request.page_token)?.map(Into::into);
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
@@ -96,7 +97,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdatePortRequest,
-    ) -> Result<v1::Port, ApiError> {
+    ) -> Result<v1::Port, RequestError> {
         let project = requester.who.project();
         let (caller, request) = requester.identify("update_port", request)?;
         let changes = port::changes_from_proto(&request)?;
@@ -114,7 +115,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeletePortRequest,
-    ) -> Result<v1::DeletePortResponse, ApiError> {
+    ) -> Result<v1::DeletePortResponse, RequestError> {
         let (caller, request) = requester.identify("delete_port", request)?;
         let delete =
             |state: &State| Ok(Edit::Delete { id: find(state.ports(), &request.port)?.id });

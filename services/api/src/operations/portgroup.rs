@@ -1,10 +1,11 @@
 //! Port groups.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::portgroup::PortgroupSpec;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, portgroup};
+use bessemer_wire::portgroup;
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
@@ -22,7 +23,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreatePortgroupRequest,
-    ) -> Result<v1::Portgroup, ApiError> {
+    ) -> Result<v1::Portgroup, RequestError> {
         let (caller, request) = requester.identify("create_portgroup", request)?;
         let id = new_id(&request.id)?.into();
         let create = |state: &State| {
@@ -37,7 +38,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetPortgroupRequest,
-    ) -> Result<v1::Portgroup, ApiError> {
+    ) -> Result<v1::Portgroup, RequestError> {
         PORTGROUPS.get(self, &request.portgroup, request.stale_ok).await
     }
 
@@ -45,7 +46,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ListPortgroupsRequest,
-    ) -> Result<v1::ListPortgroupsResponse, ApiError> {
+    ) -> Result<v1::ListPortgroupsResponse, RequestError> {
         let page = (request.page_size, request.page_token.as_str());
         let (portgroups, next_page_token, revision) =
             PORTGROUPS.page(self, page, request.stale_ok, &request.node).await?;
@@ -56,7 +57,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdatePortgroupRequest,
-    ) -> Result<v1::Portgroup, ApiError> {
+    ) -> Result<v1::Portgroup, RequestError> {
         let (caller, request) = requester.identify("update_portgroup", request)?;
         let update = |state: &State| {
             let found = find(state.portgroups(), &request.portgroup)?;
@@ -71,7 +72,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeletePortgroupRequest,
-    ) -> Result<v1::DeletePortgroupResponse, ApiError> {
+    ) -> Result<v1::DeletePortgroupResponse, RequestError> {
         let (caller, request) = requester.identify("delete_portgroup", request)?;
         let delete = |state: &State| {
             Ok(Edit::Delete { id: find(state.portgroups(), &request.portgroup)?.id })

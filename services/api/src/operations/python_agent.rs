@@ -1,11 +1,10 @@
 //! Relays the requests of ironic-python-agent to the conductor of its node. A member keeps nothing
 //! about an agent, so any member can take any request.
 
-use bessemer_domain::Rejection;
 use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::v1;
 use bessemer_wire::python_agent::awaits_inventory;
-use bessemer_wire::{ApiError, Failure};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::lookup::{conductor_address, digest};
@@ -32,12 +31,12 @@ impl Api {
         &self,
         machine: &v1::LookupRequest,
         inventory: v1::Inventory,
-    ) -> Result<(NodeId, String), ApiError> {
+    ) -> Result<(NodeId, String), RequestError> {
         let (state, node) = self.node_of_machine(machine).await?;
         // For other work the agent's lookup follows, which a bound token would refuse.
         if !awaits_inventory(&node) {
             let (node, state) = (node.id.to_string(), node.provision.state);
-            return Err(Rejection::AgentNotExpected { node, state }.into());
+            return Err(ErrorKind::AgentNotExpected { node, state }.into());
         }
         let address = conductor_address(&state, &node)?;
         let token = self.bind(&state, &node, "").await.map_err(without_name)?;
@@ -53,17 +52,17 @@ impl Api {
     pub(crate) async fn relay_heartbeat(
         &self,
         heartbeat: v1::RelayHeartbeatRequest,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let id: NodeId = heartbeat.node_id.parse()?;
         let address = self.look(Freshness::Latest, |state| {
             let node =
-                state.node(id).ok_or_else(|| ApiError::not_found("node", &id.to_string()))?;
+                state.node(id).ok_or_else(|| RequestError::not_found("node", &id.to_string()))?;
             if node
                 .agent
                 .as_ref()
                 .is_none_or(|agent| agent.token_digest != digest(&heartbeat.agent_token))
             {
-                return Err(Failure::SessionNotAdmitted { node: node.id.to_string() }.into());
+                return Err(ErrorKind::SessionNotAdmitted { node: node.id.to_string() }.into());
             }
             conductor_address(state, node)
         });
@@ -73,13 +72,13 @@ impl Api {
 }
 
 /// The agent's REST routes need no login, so their errors must not name a node.
-pub(crate) fn without_name(error: ApiError) -> ApiError {
+pub(crate) fn without_name(error: RequestError) -> RequestError {
     let node = "of this machine".to_owned();
-    match error.rejection() {
-        Some(&Rejection::AgentNotExpected { state, .. }) => {
-            Rejection::AgentNotExpected { node, state }.into()
+    match error.kind() {
+        &ErrorKind::AgentNotExpected { state, .. } => {
+            ErrorKind::AgentNotExpected { node, state }.into()
         }
-        Some(Rejection::AgentAlreadyBound { .. }) => Rejection::AgentAlreadyBound { node }.into(),
+        ErrorKind::AgentAlreadyBound { .. } => ErrorKind::AgentAlreadyBound { node }.into(),
         _ => error,
     }
 }

@@ -10,10 +10,11 @@ use std::sync::LazyLock;
 use bessemer_access::{Role, Who};
 use bessemer_domain::model::node::RequestedStep;
 use bessemer_domain::model::template::Template;
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::{FILE_DESCRIPTOR_SET, v1};
 use bessemer_secrets::{KeyRing, open_template};
 use bessemer_wire::mask::{self, MASK};
-use bessemer_wire::{ApiError, Failure, event, redact, template};
+use bessemer_wire::{event, redact, template};
 use prost::Name;
 use prost_reflect::{DescriptorPool, DynamicMessage, ReflectMessage, Value};
 use serde_json::json;
@@ -45,8 +46,8 @@ impl Clearance {
             Who::Unasked(_) => Self::Records,
             // Agents, which get their own node's data by their token.
             Who::Nobody => Self::Requests,
-            Who::Known(identity) if identity.is_auditor() => Self::Audit,
             Who::Known(identity) => match identity.role {
+                Role::Auditor => Self::Audit,
                 Role::Reader => Self::Redacted,
                 Role::Admin | Role::Conductor if identity.project.is_none() => Self::Records,
                 _ => Self::Requests,
@@ -59,7 +60,7 @@ impl Clearance {
     }
 
     /// A response of any RPC.
-    pub(crate) fn message<M: Name + Default>(self, message: M) -> Result<M, ApiError> {
+    pub(crate) fn message<M: Name + Default>(self, message: M) -> Result<M, RequestError> {
         if !self.is_redacted() {
             return Ok(message);
         }
@@ -70,7 +71,7 @@ impl Clearance {
             dynamic.transcode_to().ok()
         });
         redacted.ok_or_else(|| {
-            Failure::Stored { what: format!("a {} cannot be redacted", M::NAME) }.into()
+            ErrorKind::Stored { what: format!("a {} cannot be redacted", M::NAME) }.into()
         })
     }
 
@@ -93,11 +94,11 @@ impl Clearance {
     }
 
     /// Events, whose records are opaque to [`Self::message`].
-    pub(crate) fn events(self, events: Vec<v1::Event>) -> Result<Vec<v1::Event>, ApiError> {
+    pub(crate) fn events(self, events: Vec<v1::Event>) -> Result<Vec<v1::Event>, RequestError> {
         if matches!(self, Self::Records | Self::Audit) {
             return Ok(events);
         }
-        events.into_iter().map(|it| Ok(event::masked(it)?)).collect()
+        events.into_iter().map(event::masked).collect()
     }
 }
 

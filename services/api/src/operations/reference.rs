@@ -3,10 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{NodeId, NodeName};
 use bessemer_domain::model::node::Node;
 use bessemer_domain::{Invalid, State};
-use bessemer_wire::ApiError;
 
 /// A node's immutable id, or its current name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,14 +41,14 @@ impl fmt::Display for NodeReference {
 }
 
 impl NodeReference {
-    pub(crate) fn find<'a>(&self, state: &'a State) -> Result<&'a Node, ApiError> {
+    pub(crate) fn find<'a>(&self, state: &'a State) -> Result<&'a Node, RequestError> {
         match self {
             Self::Id(id) => {
-                state.node(*id).ok_or_else(|| ApiError::not_found("node", &id.to_string()))
+                state.node(*id).ok_or_else(|| RequestError::not_found("node", &id.to_string()))
             }
-            Self::Name(name) => {
-                state.node_by_name(name).ok_or_else(|| ApiError::not_found("node", name.as_str()))
-            }
+            Self::Name(name) => state
+                .node_by_name(name)
+                .ok_or_else(|| RequestError::not_found("node", name.as_str())),
         }
     }
 
@@ -57,13 +57,13 @@ impl NodeReference {
         &self,
         project: Option<&str>,
         state: &'a State,
-    ) -> Result<&'a Node, ApiError> {
+    ) -> Result<&'a Node, RequestError> {
         let found = self.find(state).ok().filter(|node| super::project::is_seen(project, node));
-        found.ok_or_else(|| ApiError::not_found("node", &self.to_string()))
+        found.ok_or_else(|| RequestError::not_found("node", &self.to_string()))
     }
 
     /// The id, which needs no state when it was given.
-    pub(crate) fn id(&self, state: &State) -> Result<NodeId, ApiError> {
+    pub(crate) fn id(&self, state: &State) -> Result<NodeId, RequestError> {
         match self {
             Self::Id(id) => Ok(*id),
             Self::Name(_) => Ok(self.find(state)?.id),

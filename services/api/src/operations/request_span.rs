@@ -2,12 +2,13 @@
 
 use std::time::SystemTime;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::process::task::trace_id;
 use bessemer_domain::{Accepted, Command, State, Subject};
 use bessemer_runtime::telemetry;
 use bessemer_runtime::trace::{Finished, Trace};
-use bessemer_wire::{ApiError, redact};
+use bessemer_wire::redact;
 use uuid::Uuid;
 
 pub(super) struct RequestSpan {
@@ -28,7 +29,7 @@ impl RequestSpan {
     }
 
     /// Exports the span: below the root of the plan that the command has started, or as a root.
-    pub(super) fn finish(self, state: &State, outcome: &Result<Accepted, ApiError>) {
+    pub(super) fn finish(self, state: &State, outcome: &Result<Accepted, RequestError>) {
         let node = match outcome {
             Ok(Accepted { subject: Some(Subject::Node(id)), .. }) => state.node(*id),
             _ => None,

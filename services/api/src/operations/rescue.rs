@@ -1,7 +1,7 @@
 //! Hashes rescue passwords before they are stored.
 
 use bessemer_domain::Invalid;
-use bessemer_wire::ApiError;
+use bessemer_domain::RequestError;
 use sha_crypt::{Algorithm, Params, PasswordHasher, ShaCrypt};
 
 /// Rounds of SHA-512 crypt: four times the default of crypt(3), about ten milliseconds.
@@ -14,7 +14,7 @@ const SALT_BYTES: usize = 12;
 const PASSWORD_BYTES_MAX: usize = 255;
 
 /// Hashes the password in the SHA-512 format of crypt(3).
-pub(crate) async fn hash(password: String) -> Result<String, ApiError> {
+pub(crate) async fn hash(password: String) -> Result<String, RequestError> {
     // The value is left out of errors: it is the password.
     let refuse = |reason: &str| Err(Invalid::new("rescue_password", "", reason).into());
     if password.trim().is_empty() {

@@ -1,11 +1,11 @@
 //! Reads and edits that are common to all spec-only resources.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::machine::Resources;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::resource::{Edit, Resource, Spec};
 use bessemer_domain::queries::access::check_port_change;
 use bessemer_domain::{CommandBody, State};
-use bessemer_wire::ApiError;
 use prost::Message;
 use uuid::Uuid;
 
@@ -29,15 +29,15 @@ impl<S: Spec, M> Kind<S, M> {
         &self,
         api: &Api,
         caller: Caller,
-        edit: impl FnOnce(&State) -> Result<Edit<S>, ApiError>,
-    ) -> Result<M, ApiError> {
+        edit: impl FnOnce(&State) -> Result<Edit<S>, RequestError>,
+    ) -> Result<M, RequestError> {
         let id = self.edit(api, caller, edit).await?;
         self.committed(api, id)
     }
 
     /// Reads a resource locally, after this member has applied a command.
-    pub(crate) fn committed(&self, api: &Api, id: S::Id) -> Result<M, ApiError> {
-        let missing = || ApiError::not_found(S::KIND, &id.to_string());
+    pub(crate) fn committed(&self, api: &Api, id: S::Id) -> Result<M, RequestError> {
+        let missing = || RequestError::not_found(S::KIND, &id.to_string());
         api.ledger.look(|state| (self.all)(state).get(id).map(self.message).ok_or_else(missing))
     }
 
@@ -46,8 +46,8 @@ impl<S: Spec, M> Kind<S, M> {
         &self,
         api: &Api,
         caller: Caller,
-        edit: impl FnOnce(&State) -> Result<Edit<S>, ApiError>,
-    ) -> Result<S::Id, ApiError> {
+        edit: impl FnOnce(&State) -> Result<Edit<S>, RequestError>,
+    ) -> Result<S::Id, RequestError> {
         let command = |state: &State| {
             let edit = edit(state)?;
             let before = (self.all)(state).get(edit.id()).map(|it| &it.spec);
@@ -62,17 +62,17 @@ impl<S: Spec, M> Kind<S, M> {
         &self,
         api: &Api,
         caller: Caller,
-        meant: impl FnOnce(&State) -> Result<(S::Id, CommandBody), ApiError>,
-    ) -> Result<S::Id, ApiError> {
+        meant: impl FnOnce(&State) -> Result<(S::Id, CommandBody), RequestError>,
+    ) -> Result<S::Id, RequestError> {
         let decided = api.look(Freshness::Latest, |state| {
-            let first = state.first_result(caller.command_id, caller.fingerprint).transpose()?;
+            let first = state.first_outcome(caller.command_id, caller.fingerprint).transpose()?;
             let is_done = first.is_some();
             if let Some(id) = first.and_then(|first| first.subject?.uuid()) {
                 return Ok((S::Id::from(id), None));
             }
             let (id, body) = meant(state)?;
             check_port_change(caller.project.as_deref(), state, &body)?;
-            Ok::<_, ApiError>((id, (!is_done).then_some(body)))
+            Ok::<_, RequestError>((id, (!is_done).then_some(body)))
         });
         let (id, body) = decided.await??;
         let Some(body) = body else { return Ok(id) };
@@ -86,7 +86,7 @@ impl<S: Spec, M> Kind<S, M> {
         api: &Api,
         reference: &str,
         stale_ok: bool,
-    ) -> Result<M, ApiError> {
+    ) -> Result<M, RequestError> {
         let look = |state: &State| find((self.all)(state), reference).map(self.message);
         api.look(Freshness::unless_stale_ok(stale_ok), look).await?
     }
@@ -98,7 +98,7 @@ impl<S: Spec, M> Kind<S, M> {
         (size, token): (u32, &str),
         stale_ok: bool,
         node: &str,
-    ) -> Result<(Vec<M>, String, u64), ApiError>
+    ) -> Result<(Vec<M>, String, u64), RequestError>
     where
         M: Message,
     {
@@ -120,7 +120,7 @@ impl<S: Spec, M> Kind<S, M> {
 pub(crate) fn find<'a, S: Spec>(
     all: &'a Resources<S>,
     reference: &str,
-) -> Result<&'a Resource<S>, ApiError> {
+) -> Result<&'a Resource<S>, RequestError> {
     let found = match Uuid::parse_str(reference) {
         Ok(id) => all.get(id.into()),
         Err(_) => {
@@ -128,7 +128,7 @@ pub(crate) fn find<'a, S: Spec>(
             named(reference).or_else(|| named(&reference.parse::<MacAddress>().ok()?.to_string()))
         }
     };
-    found.ok_or_else(|| ApiError::not_found(S::KIND, reference))
+    found.ok_or_else(|| RequestError::not_found(S::KIND, reference))
 }
 
 /// A request's expected version; 0 means any.

@@ -1,5 +1,6 @@
 //! Seals all stored secrets with the newest key.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
@@ -12,7 +13,6 @@ use bessemer_proto::v1;
 use bessemer_secrets::{
     KeyRing, has_unsealed_drive, has_unsealed_request, has_unsealed_text, is_partly_unsealed,
 };
-use bessemer_wire::ApiError;
 use futures::future::join_all;
 
 use crate::operations::api::{Api, Freshness};
@@ -36,7 +36,7 @@ impl Api {
         &self,
         requester: &Requester,
         _request: v1::RotateSecretsRequest,
-    ) -> Result<v1::RotateSecretsResponse, ApiError> {
+    ) -> Result<v1::RotateSecretsResponse, RequestError> {
         let Some(path) = &self.config.secret_keys_file else {
             let reason = "is not set in this member's configuration, so nothing can be sealed";
             return Err(Invalid::new("secret_keys_file", "", reason).into());
@@ -53,7 +53,7 @@ impl Api {
         actor: &str,
         keys: &KeyRing,
         scope: Scope,
-    ) -> Result<v1::RotateSecretsResponse, ApiError> {
+    ) -> Result<v1::RotateSecretsResponse, RequestError> {
         let state = self.state(Freshness::Latest).await?;
         let mut response = v1::RotateSecretsResponse::default();
         let has_old_steps = |node: &&Node| {
@@ -96,7 +96,7 @@ impl Api {
         actor: &str,
         keys: &KeyRing,
         holder: DriveHolder,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let node: Option<NodeId> =
             if let DriveHolder::Node(id, _) = holder { Some(id) } else { None };
         let mut result = Ok(());
@@ -112,7 +112,7 @@ impl Api {
             let body = CommandBody::ResealRequest { holder, node_version, request };
             result =
                 self.commit(vec![Caller::once(actor.to_owned()).command(body)]).await.map(drop);
-            if !result.as_ref().is_err_and(|it| it.rejection().is_some()) {
+            if !result.as_ref().is_err_and(RequestError::is_due_to_state) {
                 break;
             }
         }
@@ -124,7 +124,7 @@ impl Api {
         actor: &str,
         keys: &KeyRing,
         body: &CommandBody,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let mut sealed = body.clone();
         keys.seal(&mut sealed)?;
         if self.seals_drives() {
@@ -142,11 +142,11 @@ impl Api {
 /// Adds the refusal of one resource to `errors`. Any other failure ends the whole run.
 fn is_done(
     name: &str,
-    result: Result<(), ApiError>,
+    result: Result<(), RequestError>,
     errors: &mut Vec<String>,
-) -> Result<bool, ApiError> {
+) -> Result<bool, RequestError> {
     match result {
-        Err(failure) if failure.invalid().is_some() || failure.rejection().is_some() => {
+        Err(failure) if failure.invalid().is_some() || failure.is_due_to_state() => {
             errors.push(format!("{name}: {failure}"));
             Ok(false)
         }

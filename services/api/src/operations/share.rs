@@ -7,11 +7,11 @@ use bessemer_domain::model::ids::{ConductorId, NodeId};
 use bessemer_domain::model::site::settings;
 use bessemer_domain::queries::lookup;
 use bessemer_domain::queries::share::{self, Delta, Follower};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_domain::{EventRecord, Revision, State};
 use bessemer_ledger::{Ledger, StoredEvent};
 use bessemer_proto::v1;
 use bessemer_proto::v1::ShareUpdate;
-use bessemer_wire::{ApiError, Failure};
 use futures::StreamExt;
 use futures::stream::{iter, select};
 use tokio::sync::{mpsc, oneshot};
@@ -69,7 +69,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::FollowShareRequest,
-    ) -> Result<ResponseStream<ShareUpdate>, ApiError> {
+    ) -> Result<ResponseStream<ShareUpdate>, RequestError> {
         super::conductor::check_level(request.feature_level)?;
         let follower = Follower {
             conductor: ConductorId::try_new(&request.conductor_id)?,
@@ -82,8 +82,8 @@ impl Api {
         self.subscriptions
             .send((follower.clone(), sender, answer))
             .await
-            .map_err(|_| Failure::Stopping)?;
-        let state = state.await.map_err(|_| Failure::Stopping)?;
+            .map_err(|_| ErrorKind::Stopping)?;
+        let state = state.await.map_err(|_| ErrorKind::Stopping)?;
         let end = end_of_change(&state);
         let share = spawn_blocking(move || {
             gained(&bessemer_domain::queries::share::share(&state, &follower))
@@ -93,7 +93,7 @@ impl Api {
         let updates =
             iter(share).chain(iter([end])).chain(ReceiverStream::new(changes).flat_map(iter));
         // The conductor reconnects when the router has dropped it.
-        let updates = updates.map(Ok).chain(iter([Err(Failure::Stopping.into())]));
+        let updates = updates.map(Ok).chain(iter([Err(ErrorKind::Stopping.into())]));
         Ok(self.until_stopped(select(updates, self.keepalives(ShareUpdate::default()))))
     }
 
@@ -101,7 +101,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::FindNodeRequest,
-    ) -> Result<v1::FindNodeResponse, ApiError> {
+    ) -> Result<v1::FindNodeResponse, RequestError> {
         let id = Some(&request.node_id)
             .filter(|id| !id.is_empty())
             .map(|id| id.parse::<NodeId>())

@@ -1,12 +1,13 @@
 //! Deploy templates and runbooks.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{NodeId, TemplateId};
 use bessemer_domain::model::node::{DeploymentSpec, RequestedStep, Trait};
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec, add_steps};
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, template};
+use bessemer_wire::template;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -32,7 +33,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateTemplateRequest,
-    ) -> Result<v1::Template, ApiError> {
+    ) -> Result<v1::Template, RequestError> {
         let (caller, request) = requester.identify("create_template", request)?;
         let id = new_id(&request.id)?.into();
         let spec = template::spec_from_proto(request.spec.as_ref())?;
@@ -44,7 +45,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetTemplateRequest,
-    ) -> Result<v1::Template, ApiError> {
+    ) -> Result<v1::Template, RequestError> {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let clearance = Clearance::of(&requester.who);
         let look = |state: &State| {
@@ -58,7 +59,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ListTemplatesRequest,
-    ) -> Result<v1::ListTemplatesResponse, ApiError> {
+    ) -> Result<v1::ListTemplatesResponse, RequestError> {
         self.template_page(Clearance::of(&requester.who), request).await
     }
 
@@ -66,7 +67,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdateTemplateRequest,
-    ) -> Result<v1::Template, ApiError> {
+    ) -> Result<v1::Template, RequestError> {
         let (caller, request) = requester.identify("update_template", request)?;
         let spec = template::spec_from_proto(request.spec.as_ref())?;
         let update = |state: &State| {
@@ -81,7 +82,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeleteTemplateRequest,
-    ) -> Result<v1::DeleteTemplateResponse, ApiError> {
+    ) -> Result<v1::DeleteTemplateResponse, RequestError> {
         let (caller, request) = requester.identify("delete_template", request)?;
         let delete = |state: &State| {
             Ok(Edit::Delete { id: find(state, &request.template, &request.kind)?.id })
@@ -96,7 +97,7 @@ impl Api {
         &self,
         clearance: Clearance,
         request: v1::ListTemplatesRequest,
-    ) -> Result<v1::ListTemplatesResponse, ApiError> {
+    ) -> Result<v1::ListTemplatesResponse, RequestError> {
         let size = page::size(request.page_size);
         let after = page::after(&request.page_token)?.map(TemplateId::new);
         let kind = match request.kind.as_str() {
@@ -119,7 +120,7 @@ pub(crate) fn find<'a>(
     state: &'a State,
     reference: &str,
     kind: &str,
-) -> Result<&'a Template, ApiError> {
+) -> Result<&'a Template, RequestError> {
     let found = match reference.parse::<TemplateId>() {
         Ok(id) => state.templates().get(id),
         Err(_) => {
@@ -128,7 +129,7 @@ pub(crate) fn find<'a>(
             state.templates().find(&(kind.parse()?, name))
         }
     };
-    found.ok_or_else(|| ApiError::not_found("template", reference))
+    found.ok_or_else(|| RequestError::not_found("template", reference))
 }
 
 /// The steps of a runbook that is to run on a node.
@@ -138,19 +139,20 @@ pub(crate) fn steps_of_runbook(
     node: NodeId,
     reference: &str,
     has_steps: bool,
-) -> Result<Vec<RequestedStep>, ApiError> {
+) -> Result<Vec<RequestedStep>, RequestError> {
     let refuse = |reason: String| Err(Invalid::new("runbook", reference, reason).into());
     if has_steps {
         return refuse("is given together with steps: name one of them".to_owned());
     }
     let runbook = &find(state, reference, TemplateKind::Runbook.as_str())?.spec;
     if project.is_some_and(|project| !runbook.is_usable_by(project)) {
-        return Err(ApiError::not_found("template", reference));
+        return Err(RequestError::not_found("template", reference));
     }
     if runbook.kind != TemplateKind::Runbook {
         return refuse(format!("is a {}", runbook.kind));
     }
-    let node = state.node(node).ok_or_else(|| ApiError::not_found("node", &node.to_string()))?;
+    let node =
+        state.node(node).ok_or_else(|| RequestError::not_found("node", &node.to_string()))?;
     if !runbook.suits(&node.spec.traits) {
         let wanted: Vec<_> = runbook.traits.iter().map(Trait::as_str).collect();
         let wanted = if wanted.is_empty() { runbook.name.to_string() } else { wanted.join(" or ") };

@@ -1,8 +1,9 @@
 //! Uploads: each request is relayed to every image cache that is up.
 
+use bessemer_domain::RequestError;
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_upload_service_client::ImageUploadServiceClient;
-use bessemer_wire::ApiError;
+use bessemer_wire::from_status;
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
@@ -22,8 +23,8 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::FindLocalImageRequest,
-    ) -> Result<v1::FindLocalImageResponse, ApiError> {
-        let responses = relay!(self.find_local_image(request)).all()?;
+    ) -> Result<v1::FindLocalImageResponse, RequestError> {
+        let responses = relay!(self.find_local_image(request)).all().map_err(from_status)?;
         Ok(v1::FindLocalImageResponse { is_readable: responses.iter().all(|it| it.is_readable) })
     }
 
@@ -32,8 +33,8 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::BeginUploadRequest,
-    ) -> Result<v1::BeginUploadResponse, ApiError> {
-        let responses = relay!(self.begin_upload(request)).any()?;
+    ) -> Result<v1::BeginUploadResponse, RequestError> {
+        let responses = relay!(self.begin_upload(request)).any().map_err(from_status)?;
         Ok(responses.into_iter().min_by_key(|it| it.offset_bytes).unwrap_or_default())
     }
 
@@ -41,8 +42,8 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::UploadPieceRequest,
-    ) -> Result<v1::UploadImageResponse, ApiError> {
-        Ok(relay!(self.upload_piece(request)).any()?.pop().unwrap_or_default())
+    ) -> Result<v1::UploadImageResponse, RequestError> {
+        Ok(relay!(self.upload_piece(request)).any().map_err(from_status)?.pop().unwrap_or_default())
     }
 
     /// Without a size, a cache cannot tell that it has only a part, so every refusal counts.
@@ -50,15 +51,15 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::UploadImageRequest,
-    ) -> Result<v1::UploadImageResponse, ApiError> {
-        Ok(relay!(self.upload_image(request)).all()?.pop().unwrap_or_default())
+    ) -> Result<v1::UploadImageResponse, RequestError> {
+        Ok(relay!(self.upload_image(request)).all().map_err(from_status)?.pop().unwrap_or_default())
     }
 
     pub(crate) async fn end_upload(
         &self,
         _requester: &Requester,
         request: v1::EndUploadRequest,
-    ) -> Result<v1::EndUploadResponse, ApiError> {
-        Ok(relay!(self.end_upload(request)).all()?.pop().unwrap_or_default())
+    ) -> Result<v1::EndUploadResponse, RequestError> {
+        Ok(relay!(self.end_upload(request)).all().map_err(from_status)?.pop().unwrap_or_default())
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::fmt;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::machine::rules::identity::check_bmc;
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{
@@ -17,7 +18,7 @@ use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
 use bessemer_runtime::deadline;
 use bessemer_secrets::{KeyRing, opened_drive};
-use bessemer_wire::{ApiError, deployment, redact};
+use bessemer_wire::{deployment, redact};
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
@@ -46,7 +47,7 @@ pub(crate) enum Obstacle {
     #[error(transparent)]
     InstanceInfo(#[from] Malformed),
     #[error(transparent)]
-    Request(#[from] ApiError),
+    Request(#[from] RequestError),
     #[error("{}", .0.message)]
     Problem(Problem),
     /// The node's stored error.
@@ -157,7 +158,7 @@ impl Api {
         let Checked { spec, image, .. } = checked?;
         check_accepted(state, node, &spec)?;
         let project = requester.who.project();
-        check_granted(project, state, node, &spec).map_err(ApiError::from)?;
+        check_granted(project, state, node, &spec).map_err(RequestError::from)?;
         let image = match image {
             Some(image) => Some(image),
             // The image may have been fetched with a login that the project may not use.

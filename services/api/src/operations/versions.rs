@@ -1,8 +1,8 @@
 //! The progress of an upgrade: the feature level, and the version of each process.
 
 use bessemer_domain::FeatureLevel;
+use bessemer_domain::RequestError;
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 use futures::future::join_all;
 
 use crate::operations::api::Api;
@@ -14,7 +14,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::GetVersionsRequest,
-    ) -> Result<v1::Versions, ApiError> {
+    ) -> Result<v1::Versions, RequestError> {
         Ok(self.versions().await)
     }
 

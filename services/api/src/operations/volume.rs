@@ -1,11 +1,12 @@
 //! Volume connectors and targets.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, volume};
+use bessemer_wire::volume;
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
@@ -29,7 +30,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateVolumeConnectorRequest,
-    ) -> Result<v1::VolumeConnector, ApiError> {
+    ) -> Result<v1::VolumeConnector, RequestError> {
         let (caller, request) = requester.identify("create_volume_connector", request)?;
         let id = new_id(&request.id)?.into();
         let create = |state: &State| {
@@ -44,7 +45,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetVolumeConnectorRequest,
-    ) -> Result<v1::VolumeConnector, ApiError> {
+    ) -> Result<v1::VolumeConnector, RequestError> {
         CONNECTORS.get(self, &request.connector, request.stale_ok).await
     }
 
@@ -52,7 +53,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ListVolumeConnectorsRequest,
-    ) -> Result<v1::ListVolumeConnectorsResponse, ApiError> {
+    ) -> Result<v1::ListVolumeConnectorsResponse, RequestError> {
         let page = (request.page_size, request.page_token.as_str());
         let (connectors, next_page_token, revision) =
             CONNECTORS.page(self, page, request.stale_ok, &request.node).await?;
@@ -63,7 +64,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdateVolumeConnectorRequest,
-    ) -> Result<v1::VolumeConnector, ApiError> {
+    ) -> Result<v1::VolumeConnector, RequestError> {
         let (caller, request) = requester.identify("update_volume_connector", request)?;
         let update = |state: &State| {
             let found = find(state.volume_connectors(), &request.connector)?;
@@ -78,7 +79,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeleteVolumeConnectorRequest,
-    ) -> Result<v1::DeleteVolumeConnectorResponse, ApiError> {
+    ) -> Result<v1::DeleteVolumeConnectorResponse, RequestError> {
         let (caller, request) = requester.identify("delete_volume_connector", request)?;
         let delete = |state: &State| {
             Ok(Edit::Delete { id: find(state.volume_connectors(), &request.connector)?.id })
@@ -91,7 +92,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateVolumeTargetRequest,
-    ) -> Result<v1::VolumeTarget, ApiError> {
+    ) -> Result<v1::VolumeTarget, RequestError> {
         let (caller, request) = requester.identify("create_volume_target", request)?;
         let id = new_id(&request.id)?.into();
         let create = |state: &State| {
@@ -106,7 +107,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetVolumeTargetRequest,
-    ) -> Result<v1::VolumeTarget, ApiError> {
+    ) -> Result<v1::VolumeTarget, RequestError> {
         TARGETS.get(self, &request.target, request.stale_ok).await
     }
 
@@ -114,7 +115,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ListVolumeTargetsRequest,
-    ) -> Result<v1::ListVolumeTargetsResponse, ApiError> {
+    ) -> Result<v1::ListVolumeTargetsResponse, RequestError> {
         let page = (request.page_size, request.page_token.as_str());
         let (targets, next_page_token, revision) =
             TARGETS.page(self, page, request.stale_ok, &request.node).await?;
@@ -125,7 +126,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdateVolumeTargetRequest,
-    ) -> Result<v1::VolumeTarget, ApiError> {
+    ) -> Result<v1::VolumeTarget, RequestError> {
         let (caller, request) = requester.identify("update_volume_target", request)?;
         let update = |state: &State| {
             let found = find(state.volume_targets(), &request.target)?;
@@ -141,7 +142,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeleteVolumeTargetRequest,
-    ) -> Result<v1::DeleteVolumeTargetResponse, ApiError> {
+    ) -> Result<v1::DeleteVolumeTargetResponse, RequestError> {
         let (caller, request) = requester.identify("delete_volume_target", request)?;
         let delete = |state: &State| {
             Ok(Edit::Delete { id: find(state.volume_targets(), &request.target)?.id })

@@ -3,11 +3,11 @@
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
+use bessemer_domain::ErrorCode;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Node, Step};
 use bessemer_domain::queries::disks::for_python_agent;
 use bessemer_proto::v1;
-use bessemer_wire::ErrorCode;
 use bessemer_wire::python_agent::node_json;
 use serde_json::{Value, json};
 

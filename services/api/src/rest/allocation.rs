@@ -4,10 +4,10 @@ use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::Response;
+use bessemer_domain::ErrorCode;
 use bessemer_domain::State;
 use bessemer_domain::model::allocation::{Allocation, AllocationOutcome};
 use bessemer_proto::v1;
-use bessemer_wire::ErrorCode;
 use bessemer_wire::json as wire_json;
 use serde_json::{Map, Value, json};
 

@@ -7,9 +7,9 @@ use axum::http::header::{HOST, HeaderName, IF_MATCH};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode};
 use bessemer_access::Who;
+use bessemer_domain::ErrorCode;
 use bessemer_domain::{Accepted, State};
 use bessemer_runtime::trace::{self, Trace};
-use bessemer_wire::{ApiError, ErrorCode};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
@@ -119,8 +119,8 @@ impl RequestContext {
         part: &str,
     ) -> Result<Option<Accepted>, Fault> {
         let caller = self.caller(body, part)?;
-        let first = state.first_result(caller.command_id, caller.fingerprint);
-        Ok(first.transpose().map_err(ApiError::from)?)
+        let first = state.first_outcome(caller.command_id, caller.fingerprint);
+        Ok(first.transpose()?)
     }
 
     /// The version that the node must still have; 0 for any.

@@ -14,10 +14,10 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bessemer_access::table::{self, Need};
 use bessemer_access::{Identity, Role, Who};
+use bessemer_domain::RequestError;
 use bessemer_domain::model::portgroup::PortgroupSpec;
 use bessemer_domain::model::resource::Spec;
 use bessemer_runtime::tls::Peer;
-use bessemer_wire::{ApiError, Failure};
 use serde::{Deserialize, Serialize};
 
 use super::Rest;
@@ -190,12 +190,12 @@ async fn admitted(rest: &Rest, peer: &Peer, parts: &Parts) -> Result<Who, Fault>
             let attempt = || guard.attempt(&what, Some(peer.address));
             let user = passwords.user(text(headers, &AUTHORIZATION), attempt).await;
             // An htpasswd name may contain any character but a colon.
-            let name = user.map_err(Failure::from)?.ok_or_else(Fault::unauthorized)?;
+            let name = user.map_err(RequestError::from)?.ok_or_else(Fault::unauthorized)?;
             Who::Known(Identity { role: Role::Admin, name, project: None })
         }
         Auth::Guarded => {
             guard.refresh(token(), need.flatten()).await?;
-            guard.who(&what, Some(peer), token(), None).await.map_err(Failure::from)?
+            guard.who(&what, Some(peer), token(), None).await.map_err(RequestError::from)?
         }
         // Public routes need no call to Keystone.
         Auth::Keystone(_) if matches!(need, None | Some(Some(Need::Nothing))) => Who::Nobody,
@@ -205,7 +205,7 @@ async fn admitted(rest: &Rest, peer: &Peer, parts: &Parts) -> Result<Who, Fault>
         }
     };
     if let Some(need) = need {
-        guard.check(&who, &what, need, Some(peer.address)).map_err(Failure::from)?;
+        guard.check(&who, &what, need, Some(peer.address)).map_err(RequestError::from)?;
     }
     Ok(who)
 }
@@ -230,7 +230,7 @@ async fn check_nodes(rest: &Rest, project: &str, parts: &mut Parts) -> Result<()
         let is_theirs =
             |state: &_| node.find(state).is_ok_and(|found| is_seen(Some(project), found));
         if !rest.api.look(Freshness::Latest, is_theirs).await? {
-            return Err(ApiError::not_found("node", &node.to_string()).into());
+            return Err(RequestError::not_found("node", &node.to_string()).into());
         }
     }
     for (_, group) in named.iter().filter(|(name, _)| name == "portgroup") {
@@ -241,7 +241,7 @@ async fn check_nodes(rest: &Rest, project: &str, parts: &mut Parts) -> Result<()
                 .is_some_and(|it| is_seen(Some(project), it))
         };
         if !rest.api.look(Freshness::Latest, is_theirs).await? {
-            return Err(ApiError::not_found(PortgroupSpec::KIND, group).into());
+            return Err(RequestError::not_found(PortgroupSpec::KIND, group).into());
         }
     }
     Ok(())

@@ -9,8 +9,8 @@ use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::resource::{Edit, Resource as StoredResource, Spec};
 use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{ErrorCode, RequestError};
 use bessemer_secrets::KeyRing;
-use bessemer_wire::{ApiError, ErrorCode};
 use uuid::Uuid;
 
 use super::asked::RequestContext;
@@ -86,7 +86,7 @@ pub(super) trait Collection: Sized + 'static {
     ) -> Result<Self::Spec, Fault>;
 
     /// Finds the item that a path references.
-    fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Item<Self>, ApiError> {
+    fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Item<Self>, RequestError> {
         find((Self::KIND.all)(state), reference)
     }
 
@@ -140,10 +140,10 @@ fn find_seen<'a, C: Collection>(
     asked: &RequestContext,
     state: &'a State,
     reference: &str,
-) -> Result<&'a Item<C>, ApiError> {
+) -> Result<&'a Item<C>, RequestError> {
     let item =
         Some(C::find(state, reference)?).filter(|it| is_seen_with_node::<C>(asked, state, it));
-    item.ok_or_else(|| ApiError::not_found(C::Spec::KIND, reference))
+    item.ok_or_else(|| RequestError::not_found(C::Spec::KIND, reference))
 }
 
 fn check_version<C: Collection>(asked: &RequestContext) -> Result<(), Fault> {
@@ -168,7 +168,7 @@ fn check_path<C: Collection>(asked: &RequestContext, reference: &str) -> Result<
 }
 
 /// Ironic's clients recognize a duplicate by these words.
-fn refused<C: Collection>(failure: ApiError) -> Fault {
+fn refused<C: Collection>(failure: RequestError) -> Fault {
     let is_duplicate = failure.is(ErrorCode::AlreadyExists);
     let fault = Fault::from(failure);
     if is_duplicate {

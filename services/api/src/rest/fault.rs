@@ -6,9 +6,9 @@
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::{Cause, Invalid, Rejection, Remedy};
+use bessemer_domain::{Cause, Invalid, Remedy};
+use bessemer_domain::{ErrorCode, RequestError};
 use bessemer_runtime::text::mark_empty;
-use bessemer_wire::{ApiError, ErrorCode, Failure};
 use serde_json::json;
 
 use super::remedies::as_request;
@@ -120,30 +120,24 @@ impl Fault {
     }
 }
 
-impl From<ApiError> for Fault {
-    fn from(error: ApiError) -> Self {
-        let message = match error.failure().and_then(Failure::field) {
-            Some(field) => error.to_string().replacen(&field, &ironic_field(&field), 1),
+impl From<RequestError> for Fault {
+    fn from(error: RequestError) -> Self {
+        let message = match error.metadata().get("field").filter(|_| error.code().is_some()) {
+            Some(field) => error.to_string().replacen(field, &ironic_field(field), 1),
             None => error.to_string(),
         };
-        let status = match error.failure() {
+        let status = match error.code() {
             _ if is_conflict(&error) => StatusCode::CONFLICT,
             _ if error.cause() == Some(Cause::OperationExists) => StatusCode::BAD_REQUEST,
-            Some(failure) => http_status(failure.code()),
+            Some(code) => http_status(code),
             None => StatusCode::from_u16(error.http_status()).unwrap_or(StatusCode::BAD_GATEWAY),
         };
         Self {
             cause: error.cause(),
             remedy: error.remedy(),
-            retry_after_seconds: error.failure().and_then(Failure::retry_after_seconds),
+            retry_after_seconds: error.retry_after_seconds(),
             ..Self::new(status, &error.reason(), message)
         }
-    }
-}
-
-impl From<Failure> for Fault {
-    fn from(failure: Failure) -> Self {
-        ApiError::from(failure).into()
     }
 }
 
@@ -155,19 +149,19 @@ impl From<Malformed> for Fault {
 
 impl From<access::Refusal> for Fault {
     fn from(refusal: access::Refusal) -> Self {
-        ApiError::from(refusal).into()
+        RequestError::from(refusal).into()
     }
 }
 
 impl From<Invalid> for Fault {
     fn from(invalid: Invalid) -> Self {
-        ApiError::from(invalid).into()
+        RequestError::from(invalid).into()
     }
 }
 
 /// Whether Ironic answers 409 to a value that is valid in itself.
-fn is_conflict(error: &ApiError) -> bool {
-    let Some(Rejection::Invalid(invalid)) = error.rejection() else { return false };
+fn is_conflict(error: &RequestError) -> bool {
+    let Some(invalid) = error.invalid().filter(|_| error.is_due_to_state()) else { return false };
     ["spec.protected", "spec.retired", "spec.physical_network", "spec.disable_power_off"]
         .contains(&invalid.field.as_str())
         || error.cause() == Some(Cause::NodeAllocated)
@@ -177,6 +171,7 @@ fn is_conflict(error: &ApiError) -> bool {
 const fn http_status(code: ErrorCode) -> StatusCode {
     match code {
         ErrorCode::InvalidField
+        | ErrorCode::NotEnoughNodes
         | ErrorCode::CommandIdReused
         | ErrorCode::IllegalTransition
         | ErrorCode::InMaintenance
@@ -292,6 +287,8 @@ impl IntoResponse for Fault {
 
 #[cfg(test)]
 mod tests {
+    use bessemer_domain::ErrorKind;
+
     use super::*;
 
     #[test]
@@ -318,16 +315,16 @@ mod tests {
 
     #[test]
     fn maps_rejections_to_ironic_status_codes() {
-        let conflict = Rejection::VersionConflict { node: "n".to_owned(), expected: 1, current: 2 };
-        let fault = Fault::from(ApiError::from(conflict));
+        let conflict = ErrorKind::VersionConflict { node: "n".to_owned(), expected: 1, current: 2 };
+        let fault = Fault::from(RequestError::from(conflict));
         assert_eq!(fault.status(), StatusCode::PRECONDITION_FAILED);
         let (node, reason, verb) = ("n".to_owned(), "old".to_owned(), "provide".to_owned());
-        let retired = Rejection::Retired { node, reason, verb };
-        assert_eq!(Fault::from(ApiError::from(retired)).status(), StatusCode::BAD_REQUEST);
+        let retired = ErrorKind::Retired { node, reason, verb };
+        assert_eq!(Fault::from(RequestError::from(retired)).status(), StatusCode::BAD_REQUEST);
         let (node, reason, verb) = ("n".to_owned(), "db".to_owned(), "undeploy".to_owned());
-        let protected = Rejection::Protected { node, reason, verb };
-        assert_eq!(Fault::from(ApiError::from(protected)).status(), StatusCode::FORBIDDEN);
-        let fault = Fault::from(ApiError::not_found("node", "n"));
+        let protected = ErrorKind::Protected { node, reason, verb };
+        assert_eq!(Fault::from(RequestError::from(protected)).status(), StatusCode::FORBIDDEN);
+        let fault = Fault::from(RequestError::not_found("node", "n"));
         assert_eq!(fault.status(), StatusCode::NOT_FOUND);
         assert_eq!(fault.message(), "no node `n`");
     }

@@ -2,13 +2,14 @@
 
 use super::asked::RequestContext;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{STEP_INTERFACES, Trait};
 use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, open_template};
 use bessemer_wire::step_list::{self, StepList};
-use bessemer_wire::{ApiError, mask, template};
+use bessemer_wire::{mask, template};
 use serde_json::{Value, json};
 
 use super::collection::{Collection, Test};
@@ -203,12 +204,12 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
         Ok(template::spec_from_proto(Some(&spec))?)
     }
 
-    fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Template, ApiError> {
+    fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Template, RequestError> {
         let found = find(state, reference, Self::PURPOSE.as_str())?;
         let is_meant = found.spec.kind == Self::PURPOSE;
         is_meant
             .then_some(found)
-            .ok_or_else(|| ApiError::not_found(Self::PURPOSE.as_str(), reference))
+            .ok_or_else(|| RequestError::not_found(Self::PURPOSE.as_str(), reference))
     }
 
     fn test(_query: &mut Query, _state: &State) -> Result<Test<Self>, Fault> {

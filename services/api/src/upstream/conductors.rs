@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::model::node::{Node, SystemIdentity};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_domain::{Invalid, Reason};
 use bessemer_proto::v1::DescribeVifRequest;
 use bessemer_proto::v1::conductor_bmc_service_client::ConductorBmcServiceClient;
@@ -17,7 +18,7 @@ use bessemer_proto::v1::{
 };
 use bessemer_runtime::tls::Transport;
 use bessemer_runtime::{chain, deadline};
-use bessemer_wire::{ApiError, Failure};
+use bessemer_wire::from_status;
 use futures::{Stream, StreamExt, TryStreamExt};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
@@ -60,27 +61,28 @@ where
 }
 
 /// The error of the BMC if the conductor reports one, and otherwise that of the connection.
-fn unreachable(status: &Status, address: &str) -> ApiError {
+fn unreachable(status: &Status, address: &str) -> RequestError {
     if status.get_details_error_info().is_some_and(|it| it.reason == Reason::Hardware.as_str()) {
-        return status.clone().into();
+        return from_status(status.clone());
     }
     let reason =
         if status.message().is_empty() { status.code().description() } else { status.message() };
-    Failure::ConductorUnreachable { address: address.to_owned(), reason: reason.to_owned() }.into()
+    ErrorKind::ConductorUnreachable { address: address.to_owned(), reason: reason.to_owned() }
+        .into()
 }
 
 pub(crate) async fn open_console(
     transport: &Transport,
     address: String,
     requests: impl Stream<Item = ConsoleRequest> + Send + 'static,
-) -> Result<Relayed<ConsoleResponse>, ApiError> {
+) -> Result<Relayed<ConsoleResponse>, RequestError> {
     let open = |channel| async move {
         ConductorConsoleServiceClient::new(channel).open_console(requests).await
     };
     let opened = call(transport, &address, TIMEOUT, open).await;
     // A conductor's own errors have a reason; the others come from the connection.
     let explain = move |status: Status| match status.get_details_error_info() {
-        Some(_) => ApiError::from(status),
+        Some(_) => from_status(status),
         None => unreachable(&status, &address),
     };
     Ok(opened.map_err(&explain)?.map_err(explain).boxed())
@@ -90,7 +92,7 @@ pub(crate) async fn relay_heartbeat(
     transport: &Transport,
     address: &str,
     heartbeat: RelayHeartbeatRequest,
-) -> Result<(), ApiError> {
+) -> Result<(), RequestError> {
     let relay = |channel| async move {
         PythonAgentRelayServiceClient::new(channel).relay_heartbeat(heartbeat).await
     };
@@ -107,7 +109,7 @@ pub(crate) async fn relay_inventory(
     transport: &Transport,
     address: &str,
     inventory: RelayInventoryRequest,
-) -> Result<(), ApiError> {
+) -> Result<(), RequestError> {
     let relay = |channel| async move {
         PythonAgentRelayServiceClient::new(channel).relay_inventory(inventory).await
     };
@@ -121,7 +123,7 @@ pub(crate) async fn health(
     transport: &Transport,
     address: &str,
     request: GetNodeHealthRequest,
-) -> Result<NodeHealth, ApiError> {
+) -> Result<NodeHealth, RequestError> {
     let relay =
         |channel| async move { ConductorBmcServiceClient::new(channel).get_health(request).await };
     call(transport, address, TIMEOUT, relay).await.map_err(|status| unreachable(&status, address))
@@ -131,7 +133,7 @@ pub(crate) async fn read_firmware(
     transport: &Transport,
     address: &str,
     node: &Node,
-) -> Result<RefreshFirmwareResponse, ApiError> {
+) -> Result<RefreshFirmwareResponse, RequestError> {
     let mut request = RefreshFirmwareRequest::default();
     request.node = node.id.to_string();
     let relay = |channel| async move {
@@ -144,7 +146,7 @@ pub(crate) async fn read_firmware(
             return unreachable(&status, address);
         }
         let reason = format!("cannot be read: {}", status.message());
-        ApiError::from(Invalid::new("node", &node.label(), reason)).because(Reason::Hardware)
+        RequestError::from(Invalid::new("node", &node.label(), reason)).because(Reason::Hardware)
     })
 }
 
@@ -165,7 +167,7 @@ pub(crate) async fn read_logs(
     transport: &Transport,
     address: &str,
     request: ReadLogsRequest,
-) -> Result<ReadLogsResponse, ApiError> {
+) -> Result<ReadLogsResponse, RequestError> {
     let relay = |channel| async move {
         let client = ConductorLogServiceClient::new(channel);
         client.max_decoding_message_size(LOG_BYTES_MAX).read_logs(request).await
@@ -180,7 +182,7 @@ pub(crate) async fn call_vendor_method(
     transport: &Transport,
     address: &str,
     request: CallVendorMethodRequest,
-) -> Result<String, ApiError> {
+) -> Result<String, RequestError> {
     let method = request.method.clone();
     let relay = |channel| async move {
         ConductorBmcServiceClient::new(channel)
@@ -200,7 +202,7 @@ pub(crate) async fn probe(
     transport: &Transport,
     address: &str,
     request: ProbeBmcRequest,
-) -> Result<ProbeBmcResponse, ApiError> {
+) -> Result<ProbeBmcResponse, RequestError> {
     let relay =
         |channel| async move { ConductorBmcServiceClient::new(channel).probe(request).await };
     call(transport, address, PROBE_TIMEOUT, relay).await.or_else(|status| match status.code() {
@@ -222,7 +224,7 @@ pub(crate) async fn identify(
     transport: &Transport,
     address: &str,
     node: &Node,
-) -> Result<SystemIdentity, ApiError> {
+) -> Result<SystemIdentity, RequestError> {
     let mut request = IdentifyRequest::default();
     request.node_id = node.id.to_string();
     let relay = |channel| async move {
@@ -234,7 +236,7 @@ pub(crate) async fn identify(
         Ok(found) => Ok(SystemIdentity::new(&found.system_uuid, &found.serial_numbers)),
         Err(status) if status.code() == Code::InvalidArgument => {
             let reason = format!("cannot be identified: {}", status.message());
-            Err(ApiError::from(Invalid::new("node", &node.label(), reason))
+            Err(RequestError::from(Invalid::new("node", &node.label(), reason))
                 .because(Reason::Hardware))
         }
         Err(status) => Err(unreachable(&status, address)),
@@ -246,7 +248,7 @@ pub(crate) async fn describe_vif(
     transport: &Transport,
     address: &str,
     request: DescribeVifRequest,
-) -> Result<DescribeVifResponse, ApiError> {
+) -> Result<DescribeVifResponse, RequestError> {
     let vif = request.vif.clone();
     let relay = |channel| async move {
         ConductorBmcServiceClient::new(channel)
@@ -260,7 +262,8 @@ pub(crate) async fn describe_vif(
         }
         Err(status) if status.code() == Code::FailedPrecondition => {
             let reason = format!("cannot be checked: {}", status.message());
-            Err(ApiError::from(Invalid::new("vif", &vif, reason)).because(Reason::NetworkFailed))
+            Err(RequestError::from(Invalid::new("vif", &vif, reason))
+                .because(Reason::NetworkFailed))
         }
         Err(status) => Err(unreachable(&status, address)),
     }

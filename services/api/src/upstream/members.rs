@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use bessemer_domain::RequestError;
 use bessemer_proto::v1::cluster_service_client::ClusterServiceClient;
 use bessemer_proto::v1::{ClusterStatus, GetClockRequest, GetStatusRequest};
 use bessemer_runtime::clock::Reading;
 use bessemer_runtime::tls::Transport;
-use bessemer_wire::ApiError;
+use bessemer_wire::from_status;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tonic::Status;
@@ -21,9 +22,12 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) async fn status(
     transport: &Transport,
     address: &str,
-) -> Result<ClusterStatus, ApiError> {
-    let mut client = client(transport, address)?;
-    Ok(within(TIMEOUT, client.get_peer_status(GetStatusRequest {})).await?.into_inner())
+) -> Result<ClusterStatus, RequestError> {
+    let mut client = client(transport, address).map_err(from_status)?;
+    Ok(within(TIMEOUT, client.get_peer_status(GetStatusRequest {}))
+        .await
+        .map_err(from_status)?
+        .into_inner())
 }
 
 fn client(transport: &Transport, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {

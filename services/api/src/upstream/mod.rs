@@ -10,13 +10,13 @@ pub(crate) mod version;
 
 use std::time::Duration;
 
+use bessemer_domain::RequestError;
 use bessemer_runtime::deadline;
-use bessemer_wire::ApiError;
 use futures::stream::BoxStream;
 use tonic::Status;
 
 /// The responses to a relayed request.
-pub(crate) type Relayed<T> = BoxStream<'static, Result<T, ApiError>>;
+pub(crate) type Relayed<T> = BoxStream<'static, Result<T, RequestError>>;
 
 /// The deadline of a request whose client states no earlier one. Less than clients wait for a slow
 /// RPC.

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::Invalid;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{BootMode, Inventory, Node, OfferedStep};
@@ -25,8 +26,8 @@ use bessemer_proto::v1::{
 use bessemer_runtime::telemetry;
 use bessemer_runtime::tls::Peer;
 use bessemer_runtime::trace::Trace;
-use bessemer_wire::Failure;
 use bessemer_wire::machine::disk_policy_of;
+use bessemer_wire::to_status;
 use futures::{Stream, TryStreamExt};
 use sha2::{Digest, Sha256};
 use tokio::sync::{mpsc, watch};
@@ -228,7 +229,7 @@ impl Sessions {
     /// Validates the token, waits until this conductor holds the node's claim, and returns its
     /// epoch.
     async fn admit(&self, hello: &AgentHello, digest: &str) -> Result<(NodeId, Epoch), Status> {
-        let node_id: NodeId = hello.node_id.parse().map_err(Failure::Invalid)?;
+        let node_id: NodeId = hello.node_id.parse().map_err(to_status)?;
         let admitted = self.cluster.replica.until(|state| {
             let node = state.node(node_id)?;
             let bound = node.agent.as_ref()?;
@@ -237,7 +238,7 @@ impl Sessions {
         });
         match timeout(CLAIM_WAIT_MAX, admitted).await {
             Ok(epoch) => Ok((node_id, epoch)),
-            Err(_) => Err(Failure::SessionNotAdmitted { node: hello.node_id.clone() }.into()),
+            Err(_) => Err(to_status(ErrorKind::SessionNotAdmitted { node: hello.node_id.clone() })),
         }
     }
 
@@ -262,7 +263,7 @@ impl Sessions {
                 "",
                 "must be the first message, and arrive before the timeout",
             );
-            return Err(Failure::Invalid(missing).into());
+            return Err(to_status(missing));
         };
         let token_digest = hex::encode(Sha256::digest(hello.token.as_bytes()));
         let (node, epoch) = self.admit(&hello, &token_digest).await?;

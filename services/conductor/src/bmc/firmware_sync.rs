@@ -4,13 +4,14 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
+use bessemer_domain::CommandBody;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
     Firmware, FirmwareComponent, HardwareType, JsonMap, Node, ProvisionState,
 };
 use bessemer_domain::model::site::settings::FIRMWARE_INTERVAL;
 use bessemer_domain::process::firmware_sync::{confirms, is_due};
-use bessemer_domain::{CommandBody, Rejection};
 use bessemer_hardware::{self as hardware, Component, HardwareError, Role};
 use bessemer_runtime::chain;
 use bessemer_wire::redact;
@@ -48,7 +49,7 @@ pub(crate) enum ReadError {
     #[error("the BMC has not answered in time")]
     Silent,
     #[error(transparent)]
-    Rejected(#[from] Rejection),
+    Rejected(#[from] RequestError),
 }
 
 /// Resolves to whether the firmware has changed.

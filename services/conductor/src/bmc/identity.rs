@@ -37,7 +37,7 @@ pub(crate) enum BmcError {
     #[error("{0}")]
     WrongNetwork(String),
     #[error(transparent)]
-    ObserveOnly(bessemer_domain::Refused),
+    ObserveOnly(bessemer_domain::RequestError),
     #[error("the BMC is writing firmware: {0}")]
     Flashing(String),
     #[error("the BMC reports the machine as off, but its agent still answers")]

@@ -17,7 +17,7 @@ use bessemer_proto::v1::{
     RefreshFirmwareRequest, RefreshFirmwareResponse,
 };
 use bessemer_runtime::{chain, deadline};
-use bessemer_wire::{ERROR_DOMAIN, Failure, json};
+use bessemer_wire::{ERROR_DOMAIN, json, to_status};
 use serde_json::Value;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt};
@@ -74,7 +74,7 @@ impl ConductorBmcService for BmcRequests {
     ) -> Result<Response<ProbeBmcResponse>, Status> {
         let request = request.into_inner();
         let info =
-            json::from_proto("driver_info", request.driver_info.as_ref()).map_err(Failure::from)?;
+            json::from_proto("driver_info", request.driver_info.as_ref()).map_err(to_status)?;
         let redfish = Redfish::default().with_timeouts(self.timeouts);
         // Spawned, so that the BMC's session is ended even if the caller goes away.
         match tokio::spawn(async move { probe_bmc(redfish, &info, &request).await }).await {

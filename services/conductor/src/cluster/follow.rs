@@ -12,6 +12,7 @@ use bessemer_domain::queries::share::Follower;
 use bessemer_domain::{EventHash, Revision, SealedEvent, State, Subject, Tip};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{Event, FollowShareRequest, ShareTip, ShareUpdate};
+use bessemer_wire::to_status;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
@@ -172,8 +173,11 @@ impl Followers {
         gained: Option<&State>,
         tip: &ShareTip,
     ) -> Result<(), Status> {
-        let events: Vec<_> =
-            events.iter().map(bessemer_wire::event::from_proto).collect::<Result<_, _>>()?;
+        let events: Vec<_> = events
+            .iter()
+            .map(bessemer_wire::event::from_proto)
+            .collect::<Result<_, _>>()
+            .map_err(to_status)?;
         let forgotten: Vec<Subject> = forgotten
             .iter()
             .map(|subject| subject.parse())

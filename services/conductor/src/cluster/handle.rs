@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::process::lease::OwnLease;
-use bessemer_domain::{CommandBody, Outcome, Rejection, Timestamp};
+use bessemer_domain::{CommandBody, Outcome, Timestamp};
 use tokio::sync::watch;
 
 use super::epoch::Epoch;
@@ -41,7 +42,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Proposes a command, and waits until the replica has its events.
-    pub(crate) async fn propose(&self, body: CommandBody) -> Result<(), Rejection> {
+    pub(crate) async fn propose(&self, body: CommandBody) -> Result<(), RequestError> {
         let accepted = self.proposer.propose(body).await?;
         self.replica.reached(accepted.revision).await;
         Ok(())
@@ -63,7 +64,10 @@ impl Cluster {
     }
 
     /// Fails for a node with `observe_only`. Every change to a BMC or a switch passes this check.
-    pub(crate) fn check_controlled(&self, node: NodeId) -> Result<(), bessemer_domain::Refused> {
+    pub(crate) fn check_controlled(
+        &self,
+        node: NodeId,
+    ) -> Result<(), bessemer_domain::RequestError> {
         self.replica.look(|state| state.node(node).map_or(Ok(()), |it| state.check_controlled(it)))
     }
 
@@ -88,7 +92,7 @@ impl Cluster {
         node: NodeId,
         epoch: Epoch,
         observation: Observation,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), RequestError> {
         let body =
             CommandBody::Observe { node, epoch: epoch.0, observation: Box::new(observation) };
         self.propose(body).await

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bessemer_domain::model::ids::{CommandId, ConductorId};
-use bessemer_domain::{Command, CommandBody, Invalid, Outcome, Rejection};
+use bessemer_domain::{Command, CommandBody, Invalid, Outcome};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{ProposeRequest, ProposeResponse};
 use tokio::sync::{mpsc, oneshot};
@@ -61,7 +62,9 @@ impl Proposer for Proposals {
             match self.outcome(&command).await {
                 // A new id is safe: the command names its claim and step, so the state detects a
                 // duplicate.
-                Err(Rejection::OutcomeForgotten { .. }) => command.id = draw(),
+                Err(error) if matches!(error.kind(), ErrorKind::OutcomeForgotten { .. }) => {
+                    command.id = draw()
+                }
                 outcome => return outcome,
             }
         }
@@ -123,7 +126,7 @@ async fn outcomes(members: &Members, commands: &[Vec<u8>]) -> Vec<Outcome> {
     each
 }
 
-fn refused(command: &[u8], status: &Status) -> Rejection {
+fn refused(command: &[u8], status: &Status) -> RequestError {
     Invalid::new("command", &String::from_utf8_lossy(command), status.message()).into()
 }
 

@@ -5,7 +5,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::message;
 use bessemer_proto::v1::conductor_log_service_server::ConductorLogService;
 use bessemer_proto::v1::{LogLine, ReadLogsRequest, ReadLogsResponse};
-use bessemer_wire::{Failure, time};
+use bessemer_wire::{time, to_status};
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 
@@ -60,7 +60,7 @@ impl ConductorLogService for Logs {
         request: Request<ReadLogsRequest>,
     ) -> Result<Response<ReadLogsResponse>, Status> {
         let request = request.into_inner();
-        let node = request.node_id.parse().map_err(Failure::Invalid)?;
+        let node = request.node_id.parse().map_err(to_status)?;
         let stamp = |micros| time::to_proto(Timestamp::from_micros(micros));
         let mut response = message!(ReadLogsResponse { latest: self.latest(node).map(stamp) });
         if let Some(since) = &request.since {

@@ -4,9 +4,10 @@ use std::error::Error;
 use std::path::PathBuf;
 
 use bessemer_access::keystone::LoginError;
+use bessemer_domain::Reason;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::network::Binding;
-use bessemer_domain::{Reason, Refused};
 use bessemer_runtime::chain;
 use bessemer_runtime::config::ConfigError;
 use reqwest::StatusCode;
@@ -19,7 +20,7 @@ pub(crate) enum NetworkError {
     #[error("{}", .0.message)]
     Invalid(Problem),
     #[error(transparent)]
-    ObserveOnly(Refused),
+    ObserveOnly(RequestError),
     #[error("the node's network interface cannot set `{0}`")]
     Unsupported(Box<Binding>),
     #[error("ca_file {}: {}", path.display(), chain(&**error))]

@@ -39,7 +39,7 @@ pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
             steps::run(&workers.steps, &job).await;
         }
         Effect::MoveNetwork { epoch, id, network } => {
-            let job = workers.steps.job(node, Epoch(epoch), id, 0, Step::switch_to(network));
+            let job = workers.steps.job(node, Epoch(epoch), id, 0, Step::MoveNetwork(network));
             steps::run_outside_plan(&workers.steps, &job).await;
         }
         Effect::SetPower { epoch, target, requested_at, until, boot_device } => {

@@ -19,7 +19,6 @@ use super::stall::Stall;
 use super::{boot_agent, protection};
 use crate::agent::sessions::AgentKind;
 use crate::agent::sessions::{CheckedTask, Session, Updates};
-use bessemer_domain::model::node::StepKind;
 
 const POWER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -113,7 +112,7 @@ pub(super) fn follows_power_off(node: &Node) -> bool {
         step => matches!(step, Step::Hold(_)),
     };
     let last = plan.steps[..index].iter().map(|it| &it.step).rfind(|step| !only_waits(step));
-    last.is_some_and(|step| matches!(step.kind(), StepKind::PowerOff(_)))
+    last.is_some_and(|step| matches!(step, Step::PowerOff(_)))
 }
 
 /// Whether a predecessor has powered the machine off. BMCs take seconds to do that, so the power is

@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::StepKind;
+use bessemer_domain::model::node::Step;
 use bessemer_domain::model::observation::Observation;
 use tokio::time::{Instant, timeout_at};
 
@@ -49,10 +49,8 @@ pub(super) async fn within<T>(
 /// The time that does not count against the step's limit.
 fn time_for_bmc(context: &Context, job: &Job) -> Duration {
     // The operator has chosen the limits of these.
-    let is_fixed = matches!(
-        job.step.kind(),
-        StepKind::WaitForBoot(_) | StepKind::Hold(_) | StepKind::Wait(_) | StepKind::Plugin(_)
-    );
+    let is_fixed =
+        matches!(job.step, Step::WaitForBoot(_) | Step::Hold(_) | Step::Wait(_) | Step::Plugin(_));
     let Some(timeout) =
         try_bmc(context, job).ok().filter(|_| !is_fixed).map(|it| it.request_timeout())
     else {

@@ -1,8 +1,9 @@
 //! Runs one step, and reports its start and its result.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{StepReport, StepResult};
 use bessemer_domain::queries::effects::Begun;
-use bessemer_domain::{CommandBody, Reason, Rejection};
+use bessemer_domain::{CommandBody, Reason};
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::{self};
 use tracing::Instrument;
@@ -16,7 +17,7 @@ use super::{
     ramdisk, rescue, root_disk, standby, survey, system_boot, universal, verify, volumes,
 };
 use crate::retry::RETRY_PAUSE;
-use bessemer_domain::model::node::StepKind;
+use bessemer_domain::model::node::Step;
 
 /// Runs a step within the plan's trace.
 pub(crate) async fn run(context: &Context, job: &Job) {
@@ -78,7 +79,9 @@ async fn finish(context: &Context, job: &Job, mut last: StepReport) {
         StepReport::Started | StepReport::Completed(_) => job.log("done"),
     }
     let mut told = report(context, job, last).await;
-    if let Err(Rejection::Invalid(invalid)) = &told {
+    if let Err(error) = &told
+        && let Some(invalid) = error.invalid()
+    {
         // Repeating the step would produce the same invalid result.
         let (reason, message) = (Reason::ResultRefused.as_str().to_owned(), invalid.to_string());
         told = report(context, job, StepReport::Failed { reason, message }).await;
@@ -105,7 +108,7 @@ fn timed_out(context: &Context, job: &Job) -> StepReport {
     }
 }
 
-async fn report(context: &Context, job: &Job, report: StepReport) -> Result<(), Rejection> {
+async fn report(context: &Context, job: &Job, report: StepReport) -> Result<(), RequestError> {
     let body = CommandBody::ReportStep {
         node: job.node,
         epoch: job.epoch.0,
@@ -126,66 +129,62 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
     });
     // Moves, and the checks of a deployment that follows, are never pretended.
     let is_always_real = matches!(
-        job.step.kind(),
-        StepKind::MoveNetwork(_)
-            | StepKind::PrepareImage
-            | StepKind::PinContainer
-            | StepKind::PrepareKickstart
+        job.step,
+        Step::MoveNetwork(_) | Step::PrepareImage | Step::PinContainer | Step::PrepareKickstart
     );
     if is_simulated && !is_always_real {
         return Ok(StepResult::Done);
     }
 
-    match job.step.kind() {
-        StepKind::MoveNetwork(_) => Box::pin(network::run(context, job, resume)).await,
-        StepKind::VerifyPower => verify::run(context, job).await,
-        StepKind::PrepareImage => image::prepare(context, job).await,
-        StepKind::Deploy
-        | StepKind::PrepareCleaning
-        | StepKind::PrepareRescue
-        | StepKind::PrepareService => prepare_agent::run(context, job, resume).await,
-        StepKind::PrepareInspection => inspection::run(context, job, resume).await,
-        StepKind::Rescue => rescue::run(context, job, resume).await,
-        StepKind::PowerOn(_) => universal::power_on(context, job).await,
-        StepKind::Reboot(_) => universal::reboot(context, job).await,
-        StepKind::Hold(_) => universal::hold().await,
-        StepKind::Wait(step) => universal::wait(context, job, step).await,
-        StepKind::WriteImage => image::write(context, job, resume).await,
-        StepKind::RunPlaybook => Box::pin(playbook::deploy(context, job)).await,
-        StepKind::PinContainer => container::pin(context, job).await,
-        StepKind::ExecuteBootcInstall => container::install(context, job, resume).await,
-        StepKind::PrepareKickstart => installer::prepare(context, job).await,
-        StepKind::RunInstaller => installer::run(context, job).await,
-        StepKind::TearDownInstaller => installer::tear_down(context, job).await,
-        StepKind::WriteConfigdrive => config_drive::write(context, job, resume).await,
-        StepKind::EraseDevicesMetadata => erase::metadata(context, job, resume).await,
-        StepKind::EraseDevices => erase::devices(context, job, resume).await,
-        StepKind::DeleteRaid => raid::delete(context, job, resume).await,
-        StepKind::CreateRaid => raid::create(context, job, resume).await,
-        StepKind::DeleteVolumes => volumes::delete(context, job).await,
-        StepKind::CreateVolumes => volumes::create(context, job).await,
-        StepKind::InspectOutOfBand => inspection::out_of_band(context, job).await,
-        StepKind::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
-        StepKind::TearDownCleaning => {
+    match &job.step {
+        Step::MoveNetwork(_) => Box::pin(network::run(context, job, resume)).await,
+        Step::VerifyPower => verify::run(context, job).await,
+        Step::PrepareImage => image::prepare(context, job).await,
+        Step::Deploy | Step::PrepareCleaning | Step::PrepareRescue | Step::PrepareService => {
+            prepare_agent::run(context, job, resume).await
+        }
+        Step::PrepareInspection => inspection::run(context, job, resume).await,
+        Step::Rescue => rescue::run(context, job, resume).await,
+        Step::PowerOn(_) => universal::power_on(context, job).await,
+        Step::Reboot(_) => universal::reboot(context, job).await,
+        Step::Hold(_) => universal::hold().await,
+        Step::Wait(step) => universal::wait(context, job, step).await,
+        Step::WriteImage => image::write(context, job, resume).await,
+        Step::RunPlaybook => Box::pin(playbook::deploy(context, job)).await,
+        Step::PinContainer => container::pin(context, job).await,
+        Step::ExecuteBootcInstall => container::install(context, job, resume).await,
+        Step::PrepareKickstart => installer::prepare(context, job).await,
+        Step::RunInstaller => installer::run(context, job).await,
+        Step::TearDownInstaller => installer::tear_down(context, job).await,
+        Step::WriteConfigdrive => config_drive::write(context, job, resume).await,
+        Step::EraseDevicesMetadata => erase::metadata(context, job, resume).await,
+        Step::EraseDevices => erase::devices(context, job, resume).await,
+        Step::DeleteRaid => raid::delete(context, job, resume).await,
+        Step::CreateRaid => raid::create(context, job, resume).await,
+        Step::DeleteVolumes => volumes::delete(context, job).await,
+        Step::CreateVolumes => volumes::create(context, job).await,
+        Step::InspectOutOfBand => inspection::out_of_band(context, job).await,
+        Step::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
+        Step::TearDownCleaning => {
             Box::pin(survey::before_power_off(context, job, resume)).await?;
             Box::pin(firmware::read_after_cleaning(context, job)).await?;
             agent_task::sync(context, job, resume).await?;
             standby::keep_or_power_off(context, job).await
         }
-        StepKind::TearDownInspection => standby::keep_or_power_off(context, job).await,
-        StepKind::TearDownAgent => Box::pin(kexec::tear_down_agent(context, job, resume)).await,
-        StepKind::TearDownService => {
+        Step::TearDownInspection => standby::keep_or_power_off(context, job).await,
+        Step::TearDownAgent => Box::pin(kexec::tear_down_agent(context, job, resume)).await,
+        Step::TearDownService => {
             agent_task::sync(context, job, resume).await?;
             Box::pin(playbook::shut_down(context, job)).await?;
             hardware::power_off(context, job).await
         }
-        StepKind::WaitForBoot(seconds) => first_boot::wait(context, job, seconds).await,
-        StepKind::WaitForSystem => system_boot::run(context, job).await,
-        StepKind::BootRamdisk => ramdisk::boot(context, job).await,
-        StepKind::TearDown => ramdisk::tear_down(context, job).await,
-        StepKind::TearDownRescue | StepKind::PowerOff(_) => hardware::power_off(context, job).await,
-        StepKind::BootInstance => Box::pin(kexec::boot_instance(context, job)).await,
-        StepKind::Firmware(step) => firmware::run(context, job, step, resume).await,
-        StepKind::Plugin(step) => plugin::run(context, job, step).await,
+        &Step::WaitForBoot(seconds) => first_boot::wait(context, job, seconds).await,
+        Step::WaitForSystem => system_boot::run(context, job).await,
+        Step::BootRamdisk => ramdisk::boot(context, job).await,
+        Step::TearDown => ramdisk::tear_down(context, job).await,
+        Step::TearDownRescue | Step::PowerOff(_) => hardware::power_off(context, job).await,
+        Step::BootInstance => Box::pin(kexec::boot_instance(context, job)).await,
+        Step::Firmware(step) => firmware::run(context, job, step, resume).await,
+        Step::Plugin(step) => plugin::run(context, job, step).await,
     }
 }

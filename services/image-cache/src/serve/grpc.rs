@@ -338,8 +338,7 @@ fn not_written(shared: &Shared, error: std::io::Error) -> Status {
 
 /// A reader with a certificate can call a cache directly, past the members' redaction.
 fn shown_to<T>(request: &Request<T>, mut image: v1::Image) -> v1::Image {
-    let is_reader =
-        matches!(request.extensions().get(), Some(Who::Known(it)) if it.role == Role::Reader);
+    let is_reader = matches!(request.extensions().get(), Some(Who::Known(it)) if it.role.calls_as() == Role::Reader);
     if let Some(spec) = image.spec.as_mut().filter(|_| is_reader) {
         spec.source = redact::text(&spec.source);
         spec.checksum = redact::text(&spec.checksum);

@@ -12,11 +12,12 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::process::lease::OwnLease;
 use bessemer_domain::process::outbox::Notice;
 use bessemer_domain::queries::effects::Touched;
-use bessemer_domain::{Accepted, Command, CommandBody, Outcome, Rejection, State, Timestamp};
+use bessemer_domain::{Accepted, Command, CommandBody, Outcome, State, Timestamp};
 use futures::FutureExt;
 use futures::channel::oneshot;
 
@@ -175,7 +176,7 @@ impl Conductor {
         self.world.call(self.host(), Host::Member(member), RESPONSE_TIMEOUT, serve).await.flatten()
     }
 
-    async fn send(&self, body: CommandBody) -> Result<Accepted, Rejection> {
+    async fn send(&self, body: CommandBody) -> Result<Accepted, RequestError> {
         let command = self.world.command(&format!("conductor/{}", self.id), self.now(), body);
         let (answer, answered) = oneshot::channel();
         self.commands.push((command, answer));
@@ -186,7 +187,7 @@ impl Conductor {
     }
 
     /// Sends a command and waits until its effects show in the replica.
-    async fn propose(self: &Rc<Self>, body: CommandBody) -> Result<(), Rejection> {
+    async fn propose(self: &Rc<Self>, body: CommandBody) -> Result<(), RequestError> {
         let accepted = self.send(body).await?;
         self.replica.until(|state| (state.tip().revision >= accepted.revision).then_some(())).await;
         Ok(())

@@ -4,13 +4,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use bessemer_domain::CommandBody;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{NodeId, PlanId};
 use bessemer_domain::model::node::{
     Deployment, Inventory, PowerState, Step, StepReport, StepResult, WriteReport,
 };
 use bessemer_domain::process::task::{Start, task_id};
 use bessemer_domain::queries::effects::{Begun, begun};
-use bessemer_domain::{CommandBody, Rejection};
 use futures::future::Either;
 
 use super::Conductor;
@@ -20,7 +21,6 @@ use crate::disk::Image;
 use crate::executor::race;
 use crate::image_cache::PrepareError;
 use crate::machine::{BootDevice, Order};
-use bessemer_domain::model::node::StepKind;
 
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -76,23 +76,23 @@ impl Conductor {
         }
     }
 
-    async fn report(self: &Rc<Self>, job: &Job, report: StepReport) -> Result<(), Rejection> {
+    async fn report(self: &Rc<Self>, job: &Job, report: StepReport) -> Result<(), RequestError> {
         let Job { node, epoch, plan, index, .. } = *job;
         self.propose(CommandBody::ReportStep { node, epoch, plan, index, report }).await
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each step")]
     async fn perform_step(self: &Rc<Self>, job: &Job, resume: bool) -> Result<StepResult, Failure> {
-        match job.step.kind() {
-            StepKind::VerifyPower => Ok(StepResult::Power(self.order(job, Order::ReadPower).await)),
-            StepKind::PrepareImage => {
+        match &job.step {
+            Step::VerifyPower => Ok(StepResult::Power(self.order(job, Order::ReadPower).await)),
+            Step::PrepareImage => {
                 self.prepare(job).await.map(|it| StepResult::Image(it.resolved()))
             }
-            StepKind::Deploy
-            | StepKind::PrepareCleaning
-            | StepKind::PrepareInspection
-            | StepKind::PrepareRescue
-            | StepKind::PrepareService => {
+            Step::Deploy
+            | Step::PrepareCleaning
+            | Step::PrepareInspection
+            | Step::PrepareRescue
+            | Step::PrepareService => {
                 if resume {
                     self.connected(job, RECONNECT_TIMEOUT).await?;
                 } else {
@@ -100,69 +100,69 @@ impl Conductor {
                 }
                 Ok(StepResult::Agent(Inventory::default()))
             }
-            StepKind::WriteImage => {
+            Step::WriteImage => {
                 let image = self.prepare(job).await?;
                 self.agent_task(job, resume, Task::Write(image)).await?;
                 Ok(StepResult::Written(written(image)))
             }
             // The disk model has no config drive or rescue login.
-            StepKind::WriteConfigdrive | StepKind::Rescue => {
+            Step::WriteConfigdrive | Step::Rescue => {
                 self.agent_task(job, resume, Task::Sync).await.map(|()| StepResult::Done)
             }
-            StepKind::Plugin(_) => {
+            Step::Plugin(_) => {
                 self.agent_task(job, resume, Task::Plugin).await?;
                 Ok(StepResult::Plugin(Default::default()))
             }
-            StepKind::EraseDevicesMetadata => {
+            Step::EraseDevicesMetadata => {
                 self.agent_task(job, resume, Task::Erase).await?;
                 Ok(StepResult::Erased(Vec::new()))
             }
-            StepKind::EraseDevices => {
+            Step::EraseDevices => {
                 self.agent_task(job, resume, Task::Erase).await?;
                 Ok(StepResult::ErasedDevices(Vec::new()))
             }
             // The effects of these steps, such as playbooks, RAID and firmware, are not modelled.
-            StepKind::RunPlaybook
-            | StepKind::Firmware(_)
-            | StepKind::DeleteRaid
-            | StepKind::CreateRaid
-            | StepKind::DeleteVolumes
-            | StepKind::CreateVolumes
-            | StepKind::InspectOutOfBand
-            | StepKind::WaitForBoot(_)
-            | StepKind::WaitForSystem
-            | StepKind::PinContainer
-            | StepKind::ExecuteBootcInstall
-            | StepKind::PrepareKickstart
-            | StepKind::RunInstaller
-            | StepKind::TearDownInstaller => Ok(StepResult::Done),
-            StepKind::PrepareInstanceBoot => {
+            Step::RunPlaybook
+            | Step::Firmware(_)
+            | Step::DeleteRaid
+            | Step::CreateRaid
+            | Step::DeleteVolumes
+            | Step::CreateVolumes
+            | Step::InspectOutOfBand
+            | Step::WaitForBoot(_)
+            | Step::WaitForSystem
+            | Step::PinContainer
+            | Step::ExecuteBootcInstall
+            | Step::PrepareKickstart
+            | Step::RunInstaller
+            | Step::TearDownInstaller => Ok(StepResult::Done),
+            Step::PrepareInstanceBoot => {
                 self.order(job, Order::Boot(BootDevice::Disk)).await;
                 Ok(StepResult::Done)
             }
-            StepKind::PowerOn(_) => self.power_on(job).await,
-            StepKind::Reboot(_) => {
+            Step::PowerOn(_) => self.power_on(job).await,
+            Step::Reboot(_) => {
                 self.power_off(job).await;
                 self.power_on(job).await
             }
-            StepKind::Hold(_) => std::future::pending().await,
-            StepKind::Wait(step) => {
+            Step::Hold(_) => std::future::pending().await,
+            Step::Wait(step) => {
                 match step.wait_seconds() {
                     Some(seconds) => self.world.exec.sleep(Duration::from_secs(seconds)).await,
                     None => drop(self.connected(job, SILENCE_LIMIT).await?),
                 }
                 Ok(StepResult::Done)
             }
-            StepKind::TearDownAgent | StepKind::TearDownCleaning | StepKind::TearDownService => {
+            Step::TearDownAgent | Step::TearDownCleaning | Step::TearDownService => {
                 self.sync(job, resume).await?;
                 Ok(self.power_off(job).await)
             }
-            StepKind::TearDown
-            | StepKind::TearDownInspection
-            | StepKind::TearDownRescue
-            | StepKind::PowerOff(_)
-            | StepKind::MoveNetwork(_) => Ok(self.power_off(job).await),
-            StepKind::BootInstance | StepKind::BootRamdisk => {
+            Step::TearDown
+            | Step::TearDownInspection
+            | Step::TearDownRescue
+            | Step::PowerOff(_)
+            | Step::MoveNetwork(_) => Ok(self.power_off(job).await),
+            Step::BootInstance | Step::BootRamdisk => {
                 // An agent may have been booted since `prepare_instance_boot`.
                 self.order(job, Order::Boot(BootDevice::Disk)).await;
                 let state = self.order(job, Order::Power(PowerState::On)).await;

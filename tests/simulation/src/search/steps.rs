@@ -17,7 +17,6 @@ use super::fleet::{Content, DISKS, PORTS, Running, disk_serial, mac_address};
 use super::generate::{report_boot, run_installer};
 use super::run::Run;
 use crate::Sabotage;
-use bessemer_domain::model::node::StepKind;
 
 impl Run {
     /// `None` while the step waits for something else.
@@ -39,96 +38,88 @@ impl Run {
     #[expect(clippy::too_many_lines, reason = "one arm for each kind of step")]
     fn act(&mut self, job: &Job, machine: usize) -> Result<Option<StepResult>, StepFailure> {
         let node = &job.node;
-        Ok(Some(match job.step.kind() {
-            StepKind::MoveNetwork(_) => {
+        Ok(Some(match &job.step {
+            Step::MoveNetwork(_) => {
                 let is_live = self.state.attachment(node.id).due_move().is_none_or(|it| it.is_live);
                 let result = if is_live { StepResult::Done } else { self.power_off(node, machine) };
                 self.move_ports(node.id);
                 result
             }
-            StepKind::VerifyPower => {
+            Step::VerifyPower => {
                 self.record_boot_mode(job, machine, BootChangeCause::Observed);
                 StepResult::Power(self.machines[machine].power())
             }
-            StepKind::PrepareImage => StepResult::Image(self.prepared_image()),
-            StepKind::PinContainer => StepResult::Pinned(PinnedContainer {
+            Step::PrepareImage => StepResult::Image(self.prepared_image()),
+            Step::PinContainer => StepResult::Pinned(PinnedContainer {
                 reference: format!("registry/os@sha256:{:064}", u8::from(self.chance(10))),
                 insecure: false,
             }),
-            StepKind::PrepareKickstart => StepResult::Kickstart("text".to_owned()),
-            StepKind::Deploy
-            | StepKind::PrepareCleaning
-            | StepKind::PrepareRescue
-            | StepKind::PrepareService => {
+            Step::PrepareKickstart => StepResult::Kickstart("text".to_owned()),
+            Step::Deploy | Step::PrepareCleaning | Step::PrepareRescue | Step::PrepareService => {
                 self.boot_agent(job, machine);
                 StepResult::Agent(self.machines[machine].inventory())
             }
-            StepKind::PrepareInspection => {
+            Step::PrepareInspection => {
                 self.boot_agent(job, machine);
                 self.inspect(machine, false)
             }
-            StepKind::InspectOutOfBand => self.inspect(machine, true),
-            StepKind::WriteImage => StepResult::Written(write_report(self.write(job, machine)?)),
-            StepKind::ExecuteBootcInstall => StepResult::Installed(InstallReport {
+            Step::InspectOutOfBand => self.inspect(machine, true),
+            Step::WriteImage => StepResult::Written(write_report(self.write(job, machine)?)),
+            Step::ExecuteBootcInstall => StepResult::Installed(InstallReport {
                 device: self.write(job, machine)?.name,
                 duration_milliseconds: 1,
                 log: String::new(),
             }),
-            StepKind::RunPlaybook => self.write(job, machine).map(|_| StepResult::Done)?,
-            StepKind::RunInstaller => {
+            Step::RunPlaybook => self.write(job, machine).map(|_| StepResult::Done)?,
+            Step::RunInstaller => {
                 self.stop(node, machine, true);
                 run_installer(self);
                 self.write(job, machine).map(|_| StepResult::Done)?
             }
-            StepKind::WaitForBoot(_) => {
+            Step::WaitForBoot(_) => {
                 report_boot(self);
                 StepResult::Done
             }
-            StepKind::EraseDevicesMetadata | StepKind::EraseDevices => self.erase(job, machine)?,
-            StepKind::CreateRaid => StepResult::Raid(vec![RaidArray {
+            Step::EraseDevicesMetadata | Step::EraseDevices => self.erase(job, machine)?,
+            Step::CreateRaid => StepResult::Raid(vec![RaidArray {
                 device: "/dev/md0".to_owned(),
                 raid_level: RaidLevel::named("1").expect("it is a RAID level"),
                 size_bytes: 100 << 30,
                 disks: Vec::new(),
             }]),
-            StepKind::DeleteRaid => StepResult::Raid(Vec::new()),
-            StepKind::CreateVolumes | StepKind::DeleteVolumes => self.volumes(job),
-            StepKind::Firmware(step) if step.step.starts_with("raid.") => self.volumes(job),
-            StepKind::Firmware(_) => self.update_firmware(job, machine),
-            StepKind::Plugin(_) => StepResult::Plugin(JsonMap::new()),
-            StepKind::PrepareInstanceBoot => {
+            Step::DeleteRaid => StepResult::Raid(Vec::new()),
+            Step::CreateVolumes | Step::DeleteVolumes => self.volumes(job),
+            Step::Firmware(step) if step.step.starts_with("raid.") => self.volumes(job),
+            Step::Firmware(_) => self.update_firmware(job, machine),
+            Step::Plugin(_) => StepResult::Plugin(JsonMap::new()),
+            Step::PrepareInstanceBoot => {
                 self.machines[machine].boots_agent = false;
                 StepResult::Done
             }
-            StepKind::Rescue => {
+            Step::Rescue => {
                 self.machines[machine].is_rescuing = true;
                 StepResult::Done
             }
-            StepKind::WriteConfigdrive | StepKind::Wait(_) | StepKind::WaitForSystem => {
-                StepResult::Done
-            }
-            StepKind::Hold(_) => return Ok(None),
-            StepKind::TearDownCleaning | StepKind::TearDownInspection
+            Step::WriteConfigdrive | Step::Wait(_) | Step::WaitForSystem => StepResult::Done,
+            Step::Hold(_) => return Ok(None),
+            Step::TearDownCleaning | Step::TearDownInspection
                 if node.spec.driver_info.contains_key("fast_track") =>
             {
                 StepResult::AgentKept { idle_seconds: 600 }
             }
-            StepKind::TearDown
-            | StepKind::TearDownAgent
-            | StepKind::TearDownInstaller
-            | StepKind::TearDownCleaning
-            | StepKind::TearDownInspection
-            | StepKind::TearDownRescue
-            | StepKind::TearDownService
-            | StepKind::PowerOff(_) => self.power_off(node, machine),
-            StepKind::PowerOn(_) | StepKind::Reboot(_) if node.expects_agent() => {
+            Step::TearDown
+            | Step::TearDownAgent
+            | Step::TearDownInstaller
+            | Step::TearDownCleaning
+            | Step::TearDownInspection
+            | Step::TearDownRescue
+            | Step::TearDownService
+            | Step::PowerOff(_) => self.power_off(node, machine),
+            Step::PowerOn(_) | Step::Reboot(_) if node.expects_agent() => {
                 self.boot_agent(job, machine);
                 StepResult::Power(PowerState::On)
             }
-            StepKind::BootInstance
-            | StepKind::BootRamdisk
-            | StepKind::PowerOn(_)
-            | StepKind::Reboot(_) => {
+            Step::BootInstance | Step::BootRamdisk | Step::PowerOn(_) | Step::Reboot(_) => {
                 if matches!(job.step, Step::BootRamdisk | Step::Reboot(_)) {
                     self.stop(node, machine, true);
                 }

@@ -6,11 +6,12 @@ use super::decision::Decision;
 use super::guards::{check_idle, known};
 use crate::machine::rules::identity::other_nodes;
 use crate::machine::{Event, State, Subject};
+use crate::model::RequestError;
 use crate::model::ids::PortId;
 use crate::model::node::likeness;
 use crate::model::node::{Fault, Likeness, Node, NodeSpec, SystemIdentity};
 use crate::model::port::{LinkKey, MacAddress, PortSpec};
-use crate::model::{Cause, Details, Invalid, Refused, Rejection};
+use crate::model::{Cause, Details, Invalid};
 
 pub(super) fn decide(
     state: &State,
@@ -27,7 +28,7 @@ pub(super) fn decide(
             other.label()
         );
         let details = Details::from(Cause::MachineTaken).with("holder", other.label());
-        return Err(Refused::of_node(&node.label(), details, reason));
+        return Err(RequestError::of_node(&node.label(), details, reason));
     }
     let mut events = vec![Event::MachineAccepted { identity: identity.clone() }];
     if likeness(&node.machine.identity, identity) != Likeness::Same {
@@ -44,7 +45,7 @@ pub(super) fn decide(
     Ok(events)
 }
 
-fn check_at_rest(node: &Node) -> Result<(), Rejection> {
+fn check_at_rest(node: &Node) -> Result<(), RequestError> {
     check_idle(node, "accept-machine")?;
     if node.power.request.is_some() || !node.management.requests.is_empty() {
         let reason = "has a pending BMC request for its old machine; wait for it";

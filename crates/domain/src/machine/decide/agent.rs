@@ -3,9 +3,10 @@
 use super::decision::Decision;
 use crate::machine::rules::identity::TOKEN_REVOKED;
 use crate::machine::{Event, State, Subject};
+use crate::model::ErrorKind;
 use crate::model::kexec::KexecPhase;
 use crate::model::node::Node;
-use crate::model::{Invalid, Rejection, Timestamp};
+use crate::model::{Invalid, Timestamp};
 
 /// The first agent after a boot gets the node's token. A later one must present the token that it
 /// replaces, so other hosts on the provisioning network cannot obtain one.
@@ -20,7 +21,7 @@ pub(super) fn bind(
         return Err(Invalid::new("token", "", TOKEN_REVOKED).into());
     }
     if !node.expects_agent() || state.kexec(node.id).is_some_and(KexecPhase::follows_agent) {
-        return Err(Rejection::AgentNotExpected {
+        return Err(ErrorKind::AgentNotExpected {
             node: node.label(),
             state: node.provision.state,
         }
@@ -28,7 +29,7 @@ pub(super) fn bind(
     }
     match &node.agent {
         Some(agent) if held_digest != Some(agent.token_digest.as_str()) => {
-            Err(Rejection::AgentAlreadyBound { node: node.label() }.into())
+            Err(ErrorKind::AgentAlreadyBound { node: node.label() }.into())
         }
         Some(_) | None => Ok(vec![(
             Subject::Node(node.id),

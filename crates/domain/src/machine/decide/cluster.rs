@@ -2,8 +2,9 @@
 
 use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
+use crate::model::ErrorKind;
 use crate::model::ids::ClusterId;
-use crate::model::{FeatureLevel, Rejection, Timestamp};
+use crate::model::{FeatureLevel, Timestamp};
 
 pub(super) fn initialise(
     state: &State,
@@ -11,7 +12,7 @@ pub(super) fn initialise(
     feature_level: FeatureLevel,
 ) -> Decision {
     if state.cluster_id.is_some() {
-        return Err(Rejection::AlreadyInitialised { revision: state.tip.revision }.into());
+        return Err(ErrorKind::AlreadyInitialised { revision: state.tip.revision }.into());
     }
     Ok(vec![(Subject::Cluster, Event::ClusterInitialised { cluster_id, feature_level })])
 }

@@ -2,10 +2,11 @@
 
 use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
+use crate::model::Invalid;
 use crate::model::conductor::{Conductor, PublishTarget, Registration};
 use crate::model::ids::{ConductorId, Incarnation};
 use crate::model::node::Node;
-use crate::model::{Invalid, Rejection};
+use crate::model::{ErrorKind, RequestError};
 
 pub(super) fn register(
     state: &State,
@@ -71,7 +72,7 @@ pub(super) fn announce_publishing(
 }
 
 /// Checks that another conductor can take over each of this one's nodes.
-fn check_successors(state: &State, id: &ConductorId) -> Result<(), Rejection> {
+fn check_successors(state: &State, id: &ConductorId) -> Result<(), RequestError> {
     let has_successor = |node: &Node| {
         state.conductors().any(|other| {
             other.id != *id
@@ -84,12 +85,13 @@ fn check_successors(state: &State, id: &ConductorId) -> Result<(), Rejection> {
         .filter(|node| state.owner(node) == Some(id))
         .filter(|node| !has_successor(node));
     let Some(first) = stranded.next() else { return Ok(()) };
-    Err(Rejection::NoSuccessor {
+    Err(ErrorKind::NoSuccessor {
         conductor: id.clone(),
         nodes: 1 + stranded.count() as u64,
         group: first.spec.conductor_group.clone(),
         driver: first.spec.driver.clone(),
-    })
+    }
+    .into())
 }
 
 /// The ring decides which conductor may claim. The higher epoch fences the previous holder, but the
@@ -104,7 +106,7 @@ pub(super) fn claim(
     check_owner(state, node, id, incarnation)?;
     if let Some(holder) = state.claimant(node).filter(|holder| *holder != id) {
         return Err(
-            Rejection::StillClaimed { conductor: id.clone(), holder: holder.clone() }.into()
+            ErrorKind::StillClaimed { conductor: id.clone(), holder: holder.clone() }.into()
         );
     }
     let held = node.claim.as_ref().is_some_and(|claim| claim.is_held_by(id, incarnation));
@@ -122,16 +124,17 @@ pub(super) fn check_owner(
     node: &Node,
     id: &ConductorId,
     incarnation: Incarnation,
-) -> Result<(), Rejection> {
+) -> Result<(), RequestError> {
     registered(state, id, incarnation)?;
     let owner = state.owner(node);
     if owner == Some(id) {
         return Ok(());
     }
-    Err(Rejection::NotOwner {
+    Err(ErrorKind::NotOwner {
         conductor: id.clone(),
         owner: owner.map_or_else(|| "nobody".to_owned(), ToString::to_string),
-    })
+    }
+    .into())
 }
 
 /// A release also increments the epoch, to fence the conductor's in-flight requests.
@@ -139,16 +142,17 @@ pub(super) fn release(node: &Node) -> Vec<(Subject, Event)> {
     vec![(Subject::Node(node.id), Event::NodeReleased { epoch: node.epoch() + 1 })]
 }
 
-fn known<'a>(state: &'a State, id: &ConductorId) -> Result<&'a Conductor, Rejection> {
-    state.conductor(id).ok_or_else(|| Rejection::NotFound {
-        kind: "conductor".to_owned(),
-        reference: id.to_string(),
-    })
+fn known<'a>(state: &'a State, id: &ConductorId) -> Result<&'a Conductor, RequestError> {
+    state.conductor(id).ok_or_else(|| RequestError::not_found("conductor", &id.to_string()))
 }
 
-fn registered(state: &State, id: &ConductorId, incarnation: Incarnation) -> Result<(), Rejection> {
+fn registered(
+    state: &State,
+    id: &ConductorId,
+    incarnation: Incarnation,
+) -> Result<(), RequestError> {
     let known = state
         .conductor(id)
         .is_some_and(|known| known.online && known.registration.incarnation == incarnation);
-    if known { Ok(()) } else { Err(Rejection::NotRegistered { conductor: id.clone() }) }
+    if known { Ok(()) } else { Err(ErrorKind::NotRegistered { conductor: id.clone() }.into()) }
 }

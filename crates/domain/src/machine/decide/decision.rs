@@ -1,7 +1,7 @@
 //! The result of deciding a command.
 
 use crate::machine::{Event, Subject};
-use crate::model::Refused;
+use crate::model::RequestError;
 
 /// The events of a command, in order, or its rejection.
-pub(crate) type Decision = Result<Vec<(Subject, Event)>, Refused>;
+pub(crate) type Decision = Result<Vec<(Subject, Event)>, RequestError>;

@@ -4,14 +4,12 @@ use std::fmt::Display;
 
 use super::conductor;
 use crate::machine::State;
-use crate::model::Rejection;
 use crate::model::ids::{ConductorId, Incarnation, NodeId};
 use crate::model::node::Node;
+use crate::model::{ErrorKind, RequestError};
 
-pub(super) fn known(state: &State, id: NodeId) -> Result<&Node, Rejection> {
-    state
-        .node(id)
-        .ok_or_else(|| Rejection::NotFound { kind: "node".to_owned(), reference: id.to_string() })
+pub(super) fn known(state: &State, id: NodeId) -> Result<&Node, RequestError> {
+    state.node(id).ok_or_else(|| RequestError::not_found("node", &id.to_string()))
 }
 
 /// The node, if it still has the version that the caller read.
@@ -19,24 +17,26 @@ pub(super) fn versioned(
     state: &State,
     id: NodeId,
     expected: Option<u64>,
-) -> Result<&Node, Rejection> {
+) -> Result<&Node, RequestError> {
     let node = known(state, id)?;
     match expected {
         Some(expected) if expected != node.version => {
-            Err(Rejection::VersionConflict { node: node.label(), expected, current: node.version })
+            Err(ErrorKind::VersionConflict { node: node.label(), expected, current: node.version }
+                .into())
         }
         Some(_) | None => Ok(node),
     }
 }
 
 /// Rejects a BMC request while a plan is running on the node.
-pub(super) fn check_idle(node: &Node, verb: impl Display) -> Result<(), Rejection> {
+pub(super) fn check_idle(node: &Node, verb: impl Display) -> Result<(), RequestError> {
     let Some((plan, _, step)) = node.current_step() else { return Ok(()) };
-    Err(Rejection::Busy {
+    Err(ErrorKind::Busy {
         node: node.label(),
         work: format!("plan {} at step {}", plan.kind, step.step),
         verb: verb.to_string(),
-    })
+    }
+    .into())
 }
 
 /// The node, if the conductor owns it and it still has the version that the conductor read.
@@ -45,17 +45,17 @@ pub(super) fn owned<'a>(
     id: NodeId,
     version: u64,
     (conductor, incarnation): (&ConductorId, Incarnation),
-) -> Result<&'a Node, Rejection> {
+) -> Result<&'a Node, RequestError> {
     let node = versioned(state, id, Some(version))?;
     conductor::check_owner(state, node, conductor, incarnation)?;
     Ok(node)
 }
 
 /// The node, if the epoch is that of its claim.
-pub(super) fn claimed(state: &State, id: NodeId, epoch: u64) -> Result<&Node, Rejection> {
+pub(super) fn claimed(state: &State, id: NodeId, epoch: u64) -> Result<&Node, RequestError> {
     let node = known(state, id)?;
     if node.epoch() != epoch {
-        return Err(Rejection::StaleEpoch { given: epoch, held: node.epoch() });
+        return Err(ErrorKind::StaleEpoch { given: epoch, held: node.epoch() }.into());
     }
     Ok(node)
 }

@@ -7,14 +7,15 @@ use super::guards::known;
 use super::stage;
 use crate::machine::rules::hold::WARNING;
 use crate::machine::{CommandBody as Body, Event, ProvisionVerb, State, Subject};
+use crate::model::Cause;
+use crate::model::RequestError;
 use crate::model::ids::NodeId;
 use crate::model::node::{Node, ProvisionState, Trigger, Verb};
-use crate::model::{Cause, Refused};
 
 /// Rejects an order that would interfere with held work, or destroy data based only on the backup.
 /// The conductor lets a deployment of an unverified node proceed only if the machine is unused.
 #[expect(clippy::wildcard_enum_match_arm, reason = "other commands do not act on a machine")]
-pub(super) fn check(state: &State, body: &Body) -> Result<(), Refused> {
+pub(super) fn check(state: &State, body: &Body) -> Result<(), RequestError> {
     use ProvisionVerb::{Abort, Adopt, Deploy, Manage, Rebuild};
     let (id, needs_verification) = match body {
         Body::Provision {
@@ -33,7 +34,7 @@ pub(super) fn check(state: &State, body: &Body) -> Result<(), Refused> {
                 || matches!(body, Body::ProvideAndDeploy { .. })
                 || (hold.is_unverified && needs_verification) =>
         {
-            Err(Refused::of_node(&known(state, id)?.label(), Cause::RestoreHold, WARNING))
+            Err(RequestError::of_node(&known(state, id)?.label(), Cause::RestoreHold, WARNING))
         }
         Some(_) | None => Ok(()),
     }

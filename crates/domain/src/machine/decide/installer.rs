@@ -2,7 +2,7 @@
 
 use super::decision::Decision;
 use crate::machine::{Event, Subject};
-use crate::model::Rejection;
+use crate::model::ErrorKind;
 use crate::model::node::{Deployment, InstallerStatus, Node};
 
 /// The first installer after a boot gets the node's token with its kickstart, and only that token
@@ -14,7 +14,7 @@ pub(super) fn report(
     message: &str,
 ) -> Decision {
     if !node.expects_installer() {
-        return Err(Rejection::AgentNotExpected {
+        return Err(ErrorKind::AgentNotExpected {
             node: node.label(),
             state: node.provision.state,
         }
@@ -26,7 +26,7 @@ pub(super) fn report(
         None if status == InstallerStatus::Fetched => {
             events.push(Event::AgentBound { token_digest: token_digest.to_owned() });
         }
-        Some(_) | None => return Err(Rejection::AgentAlreadyBound { node: node.label() }.into()),
+        Some(_) | None => return Err(ErrorKind::AgentAlreadyBound { node: node.label() }.into()),
     }
     let reported = node.deployment.as_deref().and_then(Deployment::installer_status);
     if reported.is_none_or(|reported| reported < status) {

@@ -1,11 +1,12 @@
 //! Records the phases of a [kexec](crate::model::kexec).
 
 use crate::machine::{Event, State, Subject};
+use crate::model::Invalid;
+use crate::model::RequestError;
 use crate::model::ids::CommandId;
 use crate::model::kexec::KexecPhase;
 use crate::model::node::{Node, ProvisionState, Step};
 use crate::model::order::Terms;
-use crate::model::{Invalid, Rejection};
 
 /// The request for kexec, if `events` order a deployment and the terms or the node ask for it. The
 /// node's request is read only now, so that all steps of the deployment agree on it.
@@ -42,7 +43,7 @@ pub(super) fn advance(
     node: &Node,
     deployment: CommandId,
     phase: KexecPhase,
-) -> Result<Option<Event>, Rejection> {
+) -> Result<Option<Event>, RequestError> {
     use KexecPhase::{Abandoned, Loaded, Requested, Started};
     let is_current = node.deployment.as_ref().is_some_and(|it| it.id == deployment);
     let recorded = state.kexec(node.id).filter(|_| is_current);

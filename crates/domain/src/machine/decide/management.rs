@@ -2,11 +2,12 @@
 
 use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
+use crate::model::Invalid;
+use crate::model::RequestError;
 use crate::model::node::{
     BootInterface, DeployInterface, MANAGEMENT_LIMIT, ManagementChange, ManagementRequest, Node,
     check_boot_url,
 };
-use crate::model::{Invalid, Rejection};
 
 pub(super) fn request(state: &State, node: &Node, change: &ManagementChange) -> Decision {
     super::guards::check_idle(node, change)?;
@@ -19,7 +20,7 @@ pub(super) fn request(state: &State, node: &Node, change: &ManagementChange) -> 
 }
 
 /// Checks that the machine has a virtual drive and is not running from it.
-fn check_drive(node: &Node) -> Result<(), Rejection> {
+fn check_drive(node: &Node) -> Result<(), RequestError> {
     let refuse = |reason: String| Err(Invalid::new("node", &node.label(), reason).into());
     let driver = &node.spec.driver;
     if !BootInterface::supported_by(driver).iter().any(|it| it.is_virtual_media()) {

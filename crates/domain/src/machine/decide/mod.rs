@@ -50,8 +50,9 @@ mod volume;
 
 use self::decision::Decision;
 use crate::machine::{Command, State};
+use crate::model::Cause;
+use crate::model::RequestError;
 use crate::model::order::Terms;
-use crate::model::{Cause, Refused};
 
 /// Decides a command without changing the state.
 pub(crate) fn decide(state: &State, command: &Command) -> Decision {
@@ -72,7 +73,7 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     events.extend(occupant::cancel_deferred_orders(state, &events));
     tenure::complete(state, command.body.order(), terms, &mut events)?;
     invariants::check(state, command.body.order(), &events)
-        .map_err(|it| Refused::new(it, Cause::NetworkConflict))?;
+        .map_err(|it| RequestError::new(it, Cause::NetworkConflict))?;
     operation::start_for_command(state, command, terms, &mut events);
     events.extend(state.forgetting(&events));
     Ok(events)

@@ -10,7 +10,8 @@ use crate::model::ids::{NodeId, NodeName, PortId};
 use crate::model::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
 use crate::model::order::Terms;
 use crate::model::port::{MacAddress, PortSpec};
-use crate::model::{Cause, HAS_ALLOCATION, Invalid, Refused, Rejection, Timestamp};
+use crate::model::{Cause, HAS_ALLOCATION, Invalid, Timestamp};
+use crate::model::{ErrorKind, RequestError};
 
 pub(super) fn create(
     state: &State,
@@ -21,11 +22,11 @@ pub(super) fn create(
     terms: &Terms,
 ) -> Decision {
     if let Some(node) = state.node(id) {
-        return Err(taken("id", &id.to_string(), &format!("node {}", node.label())).into());
+        return Err(taken("id", &id.to_string(), &format!("node {}", node.label())));
     }
     if state.deleted_nodes.contains_key(&id) {
         let holder = "a node that was deleted; ids are not reused";
-        return Err(Refused::new(taken("id", &id.to_string(), holder), Cause::IdUsed));
+        return Err(RequestError::new(taken("id", &id.to_string(), holder), Cause::IdUsed));
     }
     check_name(state, id, name)?;
     check_spec(state, spec)?;
@@ -58,7 +59,7 @@ pub(super) fn make_available(node: &Node) -> Decision {
     let from = node.provision.state;
     if from != ProvisionState::Enroll {
         let verb = "make available".to_owned();
-        return Err(Rejection::IllegalTransition {
+        return Err(ErrorKind::IllegalTransition {
             node: node.label(),
             state: from,
             verb,
@@ -102,7 +103,7 @@ pub(super) fn update(
         || spec.conductor_group != node.spec.conductor_group
         || (spec.driver_info != node.spec.driver_info && !is_open);
     if moves && node.provision.state.is_transient() {
-        return Err(Rejection::Busy {
+        return Err(ErrorKind::Busy {
             node: node.label(),
             work: node.provision.state.to_string(),
             verb: "update of driver, driver_info or conductor_group".to_owned(),
@@ -126,7 +127,7 @@ pub(super) fn delete(state: &State, node: &Node) -> Decision {
         return Err(Invalid::new("node", &node.label(), reason).into());
     }
     if !node.provision.state.allows_delete(node.maintenance.is_some()) {
-        return Err(Rejection::IllegalTransition {
+        return Err(ErrorKind::IllegalTransition {
             node: node.label(),
             state: node.provision.state,
             verb: "delete".to_owned(),
@@ -137,7 +138,7 @@ pub(super) fn delete(state: &State, node: &Node) -> Decision {
     if let Some(allocation) = node.allocation.filter(|_| node.maintenance.is_none()) {
         let reason =
             format!("{HAS_ALLOCATION} {allocation}; delete that, or set maintenance, first");
-        return Err(Refused::of_node(&node.label(), Cause::NodeAllocated, reason));
+        return Err(RequestError::of_node(&node.label(), Cause::NodeAllocated, reason));
     }
     super::network::check_delete(state, node)?;
     // This event comes first, so that the node is the outcome's subject.
@@ -177,18 +178,19 @@ fn extended_deadline(state: &State, node: &Node) -> Option<Timestamp> {
 }
 
 /// Rejects `verb` on a protected node.
-pub(super) fn refuse_protected(node: &Node, verb: &str) -> Result<(), Rejection> {
+pub(super) fn refuse_protected(node: &Node, verb: &str) -> Result<(), RequestError> {
     match &node.spec.protected {
-        Some(reason) => Err(Rejection::Protected {
+        Some(reason) => Err(ErrorKind::Protected {
             node: node.label(),
             reason: reason.clone(),
             verb: verb.to_owned(),
-        }),
+        }
+        .into()),
         None => Ok(()),
     }
 }
 
-fn check_name(state: &State, id: NodeId, name: Option<&NodeName>) -> Result<(), Rejection> {
+fn check_name(state: &State, id: NodeId, name: Option<&NodeName>) -> Result<(), RequestError> {
     let holder = name.and_then(|name| state.node_by_name(name)).filter(|holder| holder.id != id);
     match (name, holder) {
         (Some(name), Some(holder)) => {
@@ -200,7 +202,7 @@ fn check_name(state: &State, id: NodeId, name: Option<&NodeName>) -> Result<(), 
 
 /// Checks that some conductor of the group has the hardware type, since otherwise none could drive
 /// the node, and that the type supports the boot interface.
-fn check_spec(state: &State, spec: &NodeSpec) -> Result<(), Rejection> {
+fn check_spec(state: &State, spec: &NodeSpec) -> Result<(), RequestError> {
     let known = || {
         state
             .conductors()
@@ -216,17 +218,19 @@ fn check_spec(state: &State, spec: &NodeSpec) -> Result<(), Rejection> {
             .map_err(|it| it.under("spec"))?);
     }
     let known: BTreeSet<_> = known().flatten().cloned().collect();
-    Err(Rejection::NoConductor {
+    Err(ErrorKind::NoConductor {
         group: spec.conductor_group.clone(),
         driver: spec.driver.clone(),
         known: known.into_iter().collect(),
-    })
+    }
+    .into())
 }
 
-fn taken(field: &str, value: &str, holder: &str) -> Rejection {
-    Rejection::AlreadyExists {
+fn taken(field: &str, value: &str, holder: &str) -> RequestError {
+    ErrorKind::AlreadyExists {
         field: field.to_owned(),
         value: value.to_owned(),
         holder: holder.to_owned(),
     }
+    .into()
 }

@@ -6,13 +6,14 @@ use std::time::Duration;
 use super::decision::Decision;
 use crate::machine::rules::identity::{completed_identity, describe_change};
 use crate::machine::{Event, State, Subject};
+use crate::model::Topic;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{Disk, Likeness, Node, StepStatus, SystemIdentity, likeness};
 use crate::model::observation::Observation;
 use crate::model::survey::identity::{Recognized, recognize};
 use crate::model::survey::{Assignment, Survey};
 use crate::model::tenure::{Item, Tenure};
-use crate::model::{Rejection, Topic};
+use crate::model::{ErrorKind, RequestError};
 
 pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> Decision {
     let parts = state.parts(node.id);
@@ -147,9 +148,9 @@ fn bmc_identity(state: &State, node: &Node, seen: &SystemIdentity) -> Vec<Event>
 }
 
 /// The rejection keeps the conductor of an aborted plan from stopping the system after all.
-fn interruption(state: &State, node: &Node, plan: PlanId) -> Result<Option<Event>, Rejection> {
+fn interruption(state: &State, node: &Node, plan: PlanId) -> Result<Option<Event>, RequestError> {
     if node.current_step().is_none_or(|(running, ..)| running.id != plan) {
-        return Err(Rejection::StepNotInProgress { plan, index: 0 });
+        return Err(ErrorKind::StepNotInProgress { plan, index: 0 }.into());
     }
     Ok(state.is_system_untouched(node.id).then_some(Event::SystemInterrupted {}))
 }

@@ -4,16 +4,17 @@ use super::decision::Decision;
 use super::guards::check_idle;
 use crate::machine::rules::observe_only::{FIELD, own_setting};
 use crate::machine::{CommandBody, Event, State, Subject};
+use crate::model::Invalid;
+use crate::model::RequestError;
 use crate::model::node::{Node, NodeSpec, Plan, PlanKind, ProvisionState, Trigger};
 use crate::model::site::SiteCommand;
 use crate::model::site::settings::OBSERVE_ONLY;
-use crate::model::{Invalid, Refused};
 
 pub(super) fn check(
     state: &State,
     body: &CommandBody,
     events: &[(Subject, Event)],
-) -> Result<(), Refused> {
+) -> Result<(), RequestError> {
     if observes_site(body) {
         let mut affected = state.nodes().filter(|it| own_setting(&it.spec) == Ok(None));
         affected.try_for_each(|node| check_at_rest(state, node))?;
@@ -58,7 +59,7 @@ fn only_reads(plan: &Plan) -> bool {
         && !plan.steps.iter().any(|it| it.step.touches_machine())
 }
 
-fn check_update(state: &State, node: &Node, spec: &NodeSpec) -> Result<(), Refused> {
+fn check_update(state: &State, node: &Node, spec: &NodeSpec) -> Result<(), RequestError> {
     let setting = own_setting(spec)?;
     let sets_boot_device = spec.boot_device.is_some() && spec.boot_device != node.spec.boot_device;
     match (state.is_observe_only(&node.spec), state.is_observe_only(spec)) {
@@ -73,7 +74,7 @@ fn check_update(state: &State, node: &Node, spec: &NodeSpec) -> Result<(), Refus
     }
 }
 
-fn check_at_rest(state: &State, node: &Node) -> Result<(), Refused> {
+fn check_at_rest(state: &State, node: &Node) -> Result<(), RequestError> {
     let has_request = node.power.request.is_some()
         || !node.management.requests.is_empty()
         || state.attachment(node.id).due_move().is_some();

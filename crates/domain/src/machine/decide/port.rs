@@ -3,9 +3,10 @@
 use super::decision::Decision;
 use super::guards::known;
 use crate::machine::{Event, State, Subject};
+use crate::model::RequestError;
 use crate::model::ids::{NodeId, PortId, PortgroupId};
 use crate::model::port::{Port, PortChange, PortSpec};
-use crate::model::{Invalid, Rejection, json_limits};
+use crate::model::{Invalid, json_limits};
 
 pub(super) fn create(state: &State, id: PortId, spec: &PortSpec) -> Decision {
     known(state, spec.node)?;
@@ -46,7 +47,7 @@ pub(super) fn members(
 }
 
 /// The ports of a group form one link, so they must share a node and a physical network.
-fn check_group(state: &State, id: PortId, spec: &PortSpec) -> Result<(), Rejection> {
+fn check_group(state: &State, id: PortId, spec: &PortSpec) -> Result<(), RequestError> {
     let Some(group) = spec.portgroup else { return Ok(()) };
     let found = state.portgroups.get(group).filter(|found| found.spec.node == spec.node);
     let Some(found) = found else {

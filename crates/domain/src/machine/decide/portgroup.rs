@@ -4,11 +4,12 @@ use super::decision::Decision;
 use super::guards::known;
 use super::port::members;
 use crate::machine::{Event, State, Subject};
+use crate::model::Invalid;
+use crate::model::RequestError;
 use crate::model::ids::PortgroupId;
 use crate::model::port::PortSpec;
 use crate::model::portgroup::PortgroupSpec;
 use crate::model::resource::Edit;
-use crate::model::{Invalid, Rejection};
 
 pub(super) fn decide(state: &State, edit: &Edit<PortgroupSpec>) -> Decision {
     if !state.portgroups.check(edit)? {
@@ -46,7 +47,7 @@ fn moved_ports(state: &State, id: PortgroupId, to: &PortgroupSpec) -> Decision {
     Ok(moved.collect())
 }
 
-fn check_empty(state: &State, id: PortgroupId) -> Result<(), Rejection> {
+fn check_empty(state: &State, id: PortgroupId) -> Result<(), RequestError> {
     let node = state.portgroups.existing(id)?.spec.node;
     let Some(port) = members(state, node, id).next() else { return Ok(()) };
     let reason = format!("has port {}; remove the port from the group first", port.spec.address);

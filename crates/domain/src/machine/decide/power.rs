@@ -6,11 +6,12 @@ use std::time::Duration;
 use super::decision::Decision;
 use crate::machine::rules::power::{is_power_change, needs_power_sync};
 use crate::machine::{Event, State, Subject};
+use crate::model::RequestError;
 use crate::model::node::{
     BootOnce, Fault, Node, NodeSpec, POWER_CHANGE_LIMIT, PowerCause, PowerRequest, PowerState,
     PowerTarget,
 };
-use crate::model::{Invalid, Rejection, Timestamp};
+use crate::model::{Invalid, Timestamp};
 
 /// The longest timeout allowed for a power change: one day.
 const LIMIT_SECONDS_MAX: u32 = 24 * 60 * 60;
@@ -68,7 +69,7 @@ pub(super) fn request(
 }
 
 /// A boot device applies only to a request that starts or restarts the machine.
-fn check_boots(node: &Node, target: PowerTarget, device: BootOnce) -> Result<(), Rejection> {
+fn check_boots(node: &Node, target: PowerTarget, device: BootOnce) -> Result<(), RequestError> {
     let refuse = |reason: &str| Err(Invalid::new("boot_device", device.as_str(), reason).into());
     match target {
         PowerTarget::Reboot | PowerTarget::SoftReboot => Ok(()),

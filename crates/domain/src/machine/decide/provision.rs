@@ -6,6 +6,7 @@ use super::decision::Decision;
 use super::node::refuse_protected;
 use crate::machine::rules::cleaning::{interface_of, is_cleaned};
 use crate::machine::{Command, Event, ProvisionVerb, State, Subject};
+use crate::model::Invalid;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{
     DeployInterface, Deployment, DeploymentSpec, Node, NodeSpec, POWER_CHANGE_LIMIT, Plan,
@@ -13,7 +14,7 @@ use crate::model::node::{
     check_service_steps,
 };
 use crate::model::order::Terms;
-use crate::model::{Invalid, Refused, Rejection};
+use crate::model::{ErrorKind, RequestError};
 
 pub(super) fn decide(
     state: &State,
@@ -97,7 +98,7 @@ fn adopt(
     command: &Command,
     node: &Node,
     spec: &DeploymentSpec,
-) -> Result<Vec<Event>, Rejection> {
+) -> Result<Vec<Event>, RequestError> {
     refuse_in_maintenance(node, Verb::Adopt)?;
     Ok(vec![
         requested(state, command.id, node, spec)?,
@@ -129,13 +130,16 @@ fn check_interfaces(node: &Node, verb: &ProvisionVerb) -> Result<(), Invalid> {
 }
 
 /// The state that the verb leads to from the node's current state.
-fn after(node: &Node, verb: Verb) -> Result<ProvisionState, Rejection> {
+fn after(node: &Node, verb: Verb) -> Result<ProvisionState, RequestError> {
     let state = node.provision.state;
-    state.after(Trigger::Verb(verb)).ok_or_else(|| Rejection::IllegalTransition {
-        node: node.label(),
-        state,
-        verb: verb.to_string(),
-        allowed: state.verbs(),
+    state.after(Trigger::Verb(verb)).ok_or_else(|| {
+        ErrorKind::IllegalTransition {
+            node: node.label(),
+            state,
+            verb: verb.to_string(),
+            allowed: state.verbs(),
+        }
+        .into()
     })
 }
 
@@ -145,7 +149,7 @@ pub(super) fn check_turn(
     node: &Node,
     verb: Verb,
     spec: &DeploymentSpec,
-) -> Result<(), Refused> {
+) -> Result<(), RequestError> {
     state.check_controlled(node)?;
     after(node, verb)?;
     if verb == Verb::Rebuild {
@@ -166,7 +170,7 @@ pub(super) fn deploy_in_turn(
     spec: &DeploymentSpec,
     terms: &Terms,
     awaits_boot: bool,
-) -> Result<Vec<Event>, Refused> {
+) -> Result<Vec<Event>, RequestError> {
     check_turn(state, node, verb, spec)?;
     let mut spec = spec.clone();
     if terms.node_network_data {
@@ -203,7 +207,7 @@ fn rebuild(
     node: &Node,
     spec: Option<&DeploymentSpec>,
     terms: &Terms,
-) -> Result<Vec<Event>, Refused> {
+) -> Result<Vec<Event>, RequestError> {
     refuse_protected(node, Verb::Rebuild.as_str())?;
     let held = node
         .deployment
@@ -243,7 +247,7 @@ fn abort(
     command: &Command,
     node: &Node,
     to: ProvisionState,
-) -> Result<Vec<Event>, Rejection> {
+) -> Result<Vec<Event>, RequestError> {
     let verb = Verb::Abort;
     if to.is_transient() {
         refuse_in_maintenance(node, verb)?;
@@ -256,11 +260,12 @@ fn abort(
         && let Some((.., planned)) = node.current_step()
         && planned.writes_firmware()
     {
-        return Err(Rejection::Busy {
+        return Err(ErrorKind::Busy {
             node: node.label(),
             work: format!("{} writes its firmware", planned.step),
             verb: verb.to_string(),
-        });
+        }
+        .into());
     }
     let mut events = aborted(node, verb);
     if node.current_step().is_some_and(|(plan, ..)| plan.kind == PlanKind::Stage) {
@@ -310,13 +315,14 @@ fn provide(
     command: &Command,
     node: &Node,
     to: ProvisionState,
-) -> Result<Vec<Event>, Rejection> {
+) -> Result<Vec<Event>, RequestError> {
     if let Some(reason) = &node.spec.retired {
-        return Err(Rejection::Retired {
+        return Err(ErrorKind::Retired {
             node: node.label(),
             reason: reason.clone(),
             verb: Verb::Provide.to_string(),
-        });
+        }
+        .into());
     }
     let into = change(node, Verb::Provide, to);
     if !is_cleaned(state, node) {
@@ -359,7 +365,7 @@ fn clean(
     node: &Node,
     to: ProvisionState,
     steps: &[Step],
-) -> Result<Vec<Event>, Rejection> {
+) -> Result<Vec<Event>, RequestError> {
     if steps.is_empty() {
         return Err(Invalid::new("clean_steps", "", "is required: at least one step").into());
     }
@@ -399,7 +405,7 @@ fn deploy(
     id: PlanId,
     spec: &DeploymentSpec,
     terms: &Terms,
-) -> Result<Vec<Event>, Refused> {
+) -> Result<Vec<Event>, RequestError> {
     check_no_system(state, node, verb).map_err(|reason| {
         Invalid::new("node", &node.label(), format!("{reason}; `abort` returns to it"))
     })?;
@@ -424,7 +430,7 @@ pub(super) fn checked_request(
     node: &Node,
     verb: Verb,
     spec: &DeploymentSpec,
-) -> Result<Event, Rejection> {
+) -> Result<Event, RequestError> {
     refuse_in_maintenance(node, verb)?;
     requested(state, id, node, spec)
 }
@@ -456,13 +462,14 @@ pub(super) fn deployment_started(
     events
 }
 
-fn refuse_in_maintenance(node: &Node, verb: Verb) -> Result<(), Rejection> {
+fn refuse_in_maintenance(node: &Node, verb: Verb) -> Result<(), RequestError> {
     match &node.maintenance {
-        Some(maintenance) => Err(Rejection::InMaintenance {
+        Some(maintenance) => Err(ErrorKind::InMaintenance {
             node: node.label(),
             reason: maintenance.reason.clone(),
             verb: verb.to_string(),
-        }),
+        }
+        .into()),
         None => Ok(()),
     }
 }
@@ -473,7 +480,7 @@ fn requested(
     id: PlanId,
     node: &Node,
     spec: &DeploymentSpec,
-) -> Result<Event, Rejection> {
+) -> Result<Event, RequestError> {
     Ok(Event::DeploymentRequested { deployment: deployment_for(state, id, node, spec)? })
 }
 
@@ -483,7 +490,7 @@ pub(crate) fn deployment_for(
     id: PlanId,
     node: &Node,
     spec: &DeploymentSpec,
-) -> Result<Box<Deployment>, Rejection> {
+) -> Result<Box<Deployment>, RequestError> {
     let has_no_hints = spec.root_device.is_empty();
     let spec = state.with_hints(node, spec)?;
     node.check_deployment(&spec).map_err(|invalid| invalid.under("deployment"))?;

@@ -2,15 +2,16 @@
 //! are Ironic's.
 
 use crate::machine::State;
+use crate::model::Invalid;
+use crate::model::RequestError;
 use crate::model::ids::NodeId;
 use crate::model::node::{Node, NodeSpec, ProvisionState, TRAITS_MAX};
-use crate::model::{Invalid, Rejection};
 
 /// The maximum number of ancestors of a node.
 const DEPTH_MAX: usize = 8;
 
 /// Validates a new node.
-pub(super) fn check_new(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), Rejection> {
+pub(super) fn check_new(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), RequestError> {
     check_fields(state, id, spec)?;
     spec.check_near_misses(&NodeSpec::default())?;
     if spec.protected.is_some() {
@@ -21,7 +22,7 @@ pub(super) fn check_new(state: &State, id: NodeId, spec: &NodeSpec) -> Result<()
 }
 
 /// Validates an update.
-pub(super) fn check(state: &State, node: &Node, to: &NodeSpec) -> Result<(), Rejection> {
+pub(super) fn check(state: &State, node: &Node, to: &NodeSpec) -> Result<(), RequestError> {
     use ProvisionState::{Active, Available, Enroll, InspectWait, Inspecting, Manageable, Rescue};
     check_fields(state, node.id, to)?;
     to.check_near_misses(&node.spec)?;
@@ -47,7 +48,7 @@ pub(super) fn check(state: &State, node: &Node, to: &NodeSpec) -> Result<(), Rej
     Ok(())
 }
 
-fn check_fields(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), Rejection> {
+fn check_fields(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), RequestError> {
     let count = spec.traits.len();
     if count > TRAITS_MAX {
         let reason = format!("are more than {TRAITS_MAX}");
@@ -65,7 +66,7 @@ fn check_fields(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), Reject
 }
 
 /// Checks that the node's ancestors exist and do not include the node itself.
-fn check_parents(state: &State, id: NodeId, parent: Option<NodeId>) -> Result<(), Rejection> {
+fn check_parents(state: &State, id: NodeId, parent: Option<NodeId>) -> Result<(), RequestError> {
     let refuse = |parent: NodeId, reason: &str| {
         Err(Invalid::new("spec.parent_node", &parent.to_string(), reason).into())
     };

@@ -6,11 +6,12 @@
 use super::decision::Decision;
 use super::provision::deployment_for;
 use crate::machine::{Command, Event, State, Subject};
+use crate::model::ErrorKind;
+use crate::model::Invalid;
 use crate::model::node::{
     DeployInterface, DeploymentSpec, ImageDownloadSource, Node, Plan, ProvisionState, StagedImage,
     Trigger,
 };
-use crate::model::{Invalid, Rejection};
 
 const VERB: &str = "stage";
 
@@ -23,7 +24,7 @@ pub(super) fn request(
     let from = node.provision.state;
     let Some(to) = from.after(Trigger::Stage) else {
         let (node, verb) = (node.label(), VERB.to_owned());
-        return Err(Rejection::IllegalTransition {
+        return Err(ErrorKind::IllegalTransition {
             node,
             state: from,
             verb,
@@ -33,7 +34,7 @@ pub(super) fn request(
     };
     if let Some(maintenance) = &node.maintenance {
         let (node, reason) = (node.label(), maintenance.reason.clone());
-        return Err(Rejection::InMaintenance { node, reason, verb: VERB.to_owned() }.into());
+        return Err(ErrorKind::InMaintenance { node, reason, verb: VERB.to_owned() }.into());
     }
     check(node, spec)?;
     let events = [

@@ -21,7 +21,8 @@ use crate::model::node::{
 };
 use crate::model::observation::{NO_BOOT_REPORT, NOT_VERIFIED};
 use crate::model::progress::Checkpoint;
-use crate::model::{Problem, Reason, Rejection};
+use crate::model::{ErrorKind, RequestError};
+use crate::model::{Problem, Reason};
 
 pub(super) fn report(
     state: &State,
@@ -33,7 +34,7 @@ pub(super) fn report(
 ) -> Decision {
     let current = node.current_step().filter(|(plan, at, _)| plan.id == plan_id && *at == index);
     let Some((plan, _, step)) = current else {
-        return Err(Rejection::StepNotInProgress { plan: plan_id, index }.into());
+        return Err(ErrorKind::StepNotInProgress { plan: plan_id, index }.into());
     };
     let reported = CurrentStep { node, plan, index, step, site: state };
     let events = match report {
@@ -73,7 +74,7 @@ pub(super) fn record_checkpoint(
     checkpoint: &Checkpoint,
 ) -> Decision {
     if !node.current_step().is_some_and(|(current, at, _)| current.id == plan && at == index) {
-        return Err(Rejection::StepNotInProgress { plan, index }.into());
+        return Err(ErrorKind::StepNotInProgress { plan, index }.into());
     }
     Ok(vec![(Subject::Node(node.id), Event::CheckpointReached { checkpoint: checkpoint.clone() })])
 }
@@ -90,7 +91,7 @@ pub(super) fn extend_plan(node: &Node, plan_id: PlanId, steps: &[RequestedStep])
         plan.id == plan_id && planned.step == Step::Deploy && planned.status != StepStatus::Pending
     });
     let Some((plan, ..)) = current else {
-        return Err(Rejection::StepNotInProgress { plan: plan_id, index: 0 }.into());
+        return Err(ErrorKind::StepNotInProgress { plan: plan_id, index: 0 }.into());
     };
     check_agent_steps(steps)?;
     if steps.is_empty() || plan.plugin_steps().next().is_some() {
@@ -114,11 +115,11 @@ pub(super) fn unheld(
     state: &State,
     command: &Command,
     node: &Node,
-) -> Result<Vec<Event>, Rejection> {
+) -> Result<Vec<Event>, RequestError> {
     let held = node.current_step().filter(|(.., planned)| matches!(planned.step, Step::Hold(_)));
     let Some((plan, index, step)) = held else {
         let plan = node.plan.as_ref().map_or(command.id, |plan| plan.id);
-        return Err(Rejection::StepNotInProgress { plan, index: 0 });
+        return Err(ErrorKind::StepNotInProgress { plan, index: 0 }.into());
     };
     Ok(CurrentStep { node, plan, index, step, site: state }.completed(command, &StepResult::Done))
 }

@@ -6,18 +6,19 @@ use crate::machine::rules::expectation;
 use crate::machine::{CommandBody, Event, State, Subject};
 use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node};
 use crate::model::order::{AllocationCondition, Content, Terms};
-use crate::model::{Cause, Refused, Rejection, Topic};
+use crate::model::{Cause, Topic};
+use crate::model::{ErrorKind, RequestError};
 
 /// Refuses an order whose node does not have the allocation that its terms ask for.
 pub(super) fn check_allocation(
     state: &State,
     terms: &Terms,
     events: &[(Subject, Event)],
-) -> Result<(), Refused> {
+) -> Result<(), RequestError> {
     let Some((Subject::Node(id), _)) = events.first() else { return Ok(()) };
     let Some(node) = state.node(*id) else { return Ok(()) };
     state.check_allocation(node, terms).map_err(|unmet| {
-        Refused::of_node(&node.label(), unmet.cause(), format!("{unmet}; nothing was done"))
+        RequestError::of_node(&node.label(), unmet.cause(), format!("{unmet}; nothing was done"))
     })
 }
 
@@ -27,8 +28,8 @@ pub(super) fn with_lost_race(
     state: &State,
     body: &CommandBody,
     terms: &Terms,
-    refused: Refused,
-) -> Refused {
+    refused: RequestError,
+) -> RequestError {
     let (CommandBody::Provision { node, .. }
     | CommandBody::ProvideAndDeploy { node, .. }
     | CommandBody::StageImage { node, .. }
@@ -37,19 +38,19 @@ pub(super) fn with_lost_race(
         return refused;
     };
     let is_for_state =
-        matches!(refused.rejection, Rejection::IllegalTransition { .. } | Rejection::Busy { .. });
-    let is_malformed = matches!(refused.rejection, Rejection::Invalid(_));
+        matches!(refused.kind(), ErrorKind::IllegalTransition { .. } | ErrorKind::Busy { .. });
+    let is_malformed = matches!(refused.kind(), ErrorKind::Invalid(_));
     let Some(node) = state.node(*node).filter(|_| !is_malformed) else { return refused };
     let is_previewed = terms.expectation.is_some() || terms.preview_refusal.is_some();
     match state.check_allocation(node, terms) {
-        Err(unmet) => Refused::new(refused.rejection, unmet.cause()),
+        Err(unmet) => refused.because(unmet.cause()),
         Ok(()) if !is_for_state => refused,
-        Ok(()) if is_previewed => Refused::new(refused.rejection, Cause::PreviewOutdated),
+        Ok(()) if is_previewed => refused.because(Cause::PreviewOutdated),
         Ok(())
             if terms.allocation == Some(AllocationCondition::Unallocated)
                 && node.deployment.is_some() =>
         {
-            Refused::new(refused.rejection, Cause::NodeInUse)
+            refused.because(Cause::NodeInUse)
         }
         Ok(()) => refused,
     }
@@ -76,7 +77,7 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 && terms.replaces != node.deployment.as_ref().map(|it| it.id)
             {
                 let reason = "got another deployment while this request was checked; review it";
-                return Err(Refused::of_node(&node.label(), Cause::DeploymentChanged, reason));
+                return Err(RequestError::of_node(&node.label(), Cause::DeploymentChanged, reason));
             }
             added.extend(
                 pin_content(&terms.content, node, deployment).map(|event| (subject.clone(), event)),
@@ -147,12 +148,12 @@ pub(super) fn confirm_preview(
     state: &State,
     terms: &Terms,
     events: &[(Subject, Event)],
-) -> Result<Vec<(Subject, Event)>, Refused> {
+) -> Result<Vec<(Subject, Event)>, RequestError> {
     if let Some(refusal) = &terms.preview_refusal {
-        return Err(Refused {
-            rejection: refusal.clone().into(),
-            details: terms.preview_details.clone(),
-        });
+        return Err(RequestError::from_parts(
+            ErrorKind::Invalid(refusal.clone()),
+            terms.preview_details.clone(),
+        ));
     }
     match &terms.expectation {
         Some(expected) => expectation::confirm(state, events, expected),

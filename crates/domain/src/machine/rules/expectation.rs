@@ -4,9 +4,10 @@ use super::cleaning::is_cleaned;
 use super::network::add_network_steps;
 use super::previewed_work::signature;
 use crate::machine::{Event, State, Subject};
+use crate::model::RequestError;
 use crate::model::node::{Node, Plan, PlanKind};
 use crate::model::order::{Expectation, ExpectedDisks, ExpectedMachine, ExpectedOccupant};
-use crate::model::{Cause, Invalid, Refused, Topic};
+use crate::model::{Cause, Invalid, Topic};
 
 /// The running plan, and the one that follows it without another order.
 pub(crate) fn plans_of(state: &State, node: &Node) -> Vec<Plan> {
@@ -61,7 +62,7 @@ pub(crate) fn confirm(
     state: &State,
     events: &[(Subject, Event)],
     expected: &Expectation,
-) -> Result<Vec<(Subject, Event)>, Refused> {
+) -> Result<Vec<(Subject, Event)>, RequestError> {
     let Expectation { facts, node, machine, occupant, disks, plans, previewed: _ } =
         read(state, events, &expected.facts)?;
     let label = state.node(node).map(Node::label).unwrap_or_default();
@@ -75,7 +76,7 @@ pub(crate) fn confirm(
             plans == expected.plans,
         ],
     )
-    .map_err(|it| Refused::of_node(&label, Cause::PreviewOutdated, it.reason))?;
+    .map_err(|it| RequestError::of_node(&label, Cause::PreviewOutdated, it.reason))?;
     let previewed = expected.previewed.clone().map(|previewed| Event::DisksPreviewed { previewed });
     let events = std::iter::once(Event::PreviewConfirmed { facts }).chain(previewed);
     Ok(events.map(|event| (Subject::Node(node), event)).collect())

@@ -3,7 +3,7 @@
 //! The matches are exhaustive, so that a new interface or step does not compile without a row.
 
 use crate::machine::State;
-use crate::model::node::{DeployInterface, FirmwareStep, Node, RequestedStep, Step, StepKind};
+use crate::model::node::{DeployInterface, FirmwareStep, Node, RequestedStep, Step};
 use crate::model::template::{TemplateKind, TemplateSpec};
 
 /// The reason for which a project needs a grant.
@@ -63,51 +63,51 @@ pub(crate) const fn risk_of_interface(interface: DeployInterface) -> Option<Risk
 }
 
 pub(crate) fn risk_of_step(step: &Step) -> Option<Risk> {
-    match step.kind() {
-        StepKind::Firmware(step) => risk_of_firmware_step(step),
-        StepKind::CreateVolumes | StepKind::DeleteVolumes => Some(Risk::OutlivesCleaning),
-        StepKind::Plugin(step) => {
+    match step {
+        Step::Firmware(step) => risk_of_firmware_step(step),
+        Step::CreateVolumes | Step::DeleteVolumes => Some(Risk::OutlivesCleaning),
+        Step::Plugin(step) => {
             (!OPEN_AGENT_STEPS.contains(&step.step.as_str())).then_some(Risk::Unknown)
         }
         // The row of their deploy interface decides.
-        StepKind::RunPlaybook
-        | StepKind::PinContainer
-        | StepKind::ExecuteBootcInstall
-        | StepKind::PrepareKickstart
-        | StepKind::RunInstaller
-        | StepKind::TearDownInstaller => None,
-        StepKind::VerifyPower
-        | StepKind::PrepareImage
-        | StepKind::Deploy
-        | StepKind::PrepareCleaning
-        | StepKind::WriteImage
-        | StepKind::WriteConfigdrive
-        | StepKind::PrepareInstanceBoot
-        | StepKind::TearDownAgent
-        | StepKind::BootInstance
-        | StepKind::BootRamdisk
-        | StepKind::TearDown
-        | StepKind::EraseDevicesMetadata
-        | StepKind::EraseDevices
-        | StepKind::DeleteRaid
-        | StepKind::CreateRaid
-        | StepKind::TearDownCleaning
-        | StepKind::PrepareInspection
-        | StepKind::TearDownInspection
-        | StepKind::PrepareRescue
-        | StepKind::Rescue
-        | StepKind::TearDownRescue
-        | StepKind::PrepareService
-        | StepKind::TearDownService
-        | StepKind::InspectOutOfBand
-        | StepKind::PowerOn(_)
-        | StepKind::PowerOff(_)
-        | StepKind::Reboot(_)
-        | StepKind::Hold(_)
-        | StepKind::Wait(_)
-        | StepKind::WaitForBoot(_)
-        | StepKind::WaitForSystem
-        | StepKind::MoveNetwork(_) => None,
+        Step::RunPlaybook
+        | Step::PinContainer
+        | Step::ExecuteBootcInstall
+        | Step::PrepareKickstart
+        | Step::RunInstaller
+        | Step::TearDownInstaller => None,
+        Step::VerifyPower
+        | Step::PrepareImage
+        | Step::Deploy
+        | Step::PrepareCleaning
+        | Step::WriteImage
+        | Step::WriteConfigdrive
+        | Step::PrepareInstanceBoot
+        | Step::TearDownAgent
+        | Step::BootInstance
+        | Step::BootRamdisk
+        | Step::TearDown
+        | Step::EraseDevicesMetadata
+        | Step::EraseDevices
+        | Step::DeleteRaid
+        | Step::CreateRaid
+        | Step::TearDownCleaning
+        | Step::PrepareInspection
+        | Step::TearDownInspection
+        | Step::PrepareRescue
+        | Step::Rescue
+        | Step::TearDownRescue
+        | Step::PrepareService
+        | Step::TearDownService
+        | Step::InspectOutOfBand
+        | Step::PowerOn(_)
+        | Step::PowerOff(_)
+        | Step::Reboot(_)
+        | Step::Hold(_)
+        | Step::Wait(_)
+        | Step::WaitForBoot(_)
+        | Step::WaitForSystem
+        | Step::MoveNetwork(_) => None,
     }
 }
 

@@ -3,10 +3,11 @@
 use serde_json::Value;
 
 use crate::machine::State;
+use crate::model::RequestError;
 use crate::model::json::{parse_bool, text_of};
 use crate::model::node::{Node, NodeSpec};
 use crate::model::site::settings::OBSERVE_ONLY;
-use crate::model::{Cause, Invalid, Refused};
+use crate::model::{Cause, Invalid};
 
 /// The key in `driver_info`.
 pub const KEY: &str = "observe_only";
@@ -41,9 +42,9 @@ impl State {
     ///
     /// # Errors
     /// If the node is only observed.
-    pub fn check_controlled(&self, node: &Node) -> Result<(), Refused> {
+    pub fn check_controlled(&self, node: &Node) -> Result<(), RequestError> {
         if self.is_observe_only(&node.spec) {
-            return Err(Refused::of_node(&node.label(), Cause::ObserveOnly, REFUSAL));
+            return Err(RequestError::of_node(&node.label(), Cause::ObserveOnly, REFUSAL));
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use crate::machine::indexes::Indexes;
 use crate::machine::outcome::Outcomes;
 use crate::machine::record::NodeRecord;
 use crate::machine::ring::Rings;
-use crate::machine::{Accepted, Operations, Outcome, Resources, Subject};
+use crate::machine::{Operations, Outcome, Resources, Subject};
 use crate::model::allocation::{Allocation, Expiry, Membership};
 use crate::model::chassis::ChassisSpec;
 use crate::model::cleaning::CleaningPolicy;
@@ -33,7 +33,7 @@ use crate::model::rollout::{Rollout, Turns};
 use crate::model::site::Site;
 use crate::model::template::TemplateSpec;
 use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
-use crate::model::{EventHash, Refused, Revision, Timestamp};
+use crate::model::{EventHash, Revision, Timestamp};
 
 /// The newest event's revision and hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -205,16 +205,6 @@ impl State {
     /// The outcome that a retry of an already applied command would get.
     #[must_use]
     pub fn first_outcome(&self, command_id: CommandId, fingerprint: u64) -> Option<Outcome> {
-        Some(self.first_result(command_id, fingerprint)?.map_err(|it| it.rejection))
-    }
-
-    /// [`Self::first_outcome`], with the cause of a refusal .
-    #[must_use]
-    pub fn first_result(
-        &self,
-        command_id: CommandId,
-        fingerprint: u64,
-    ) -> Option<Result<Accepted, Refused>> {
         self.outcomes.first(command_id, fingerprint)
     }
 

@@ -2,7 +2,8 @@
 //!
 //! Events store its text in `AllocationOutcome`, so the wording never changes.
 
-use crate::model::{Cause, Details, Invalid, Refused};
+use crate::model::RequestError;
+use crate::model::{Cause, Details, Invalid};
 
 const FIELD: &str = "condition";
 
@@ -22,7 +23,7 @@ pub struct Shortage {
     pub details: String,
 }
 
-impl From<Shortage> for Refused {
+impl From<Shortage> for RequestError {
     fn from(shortage: Shortage) -> Self {
         let details = Details::from(Cause::NotEnoughNodes)
             .with(FIELD, &shortage.condition)

@@ -44,7 +44,7 @@ mod standby;
 mod static_network;
 mod step;
 mod step_info;
-mod step_kind;
+mod step_stored;
 mod traits;
 
 use std::sync::Arc;
@@ -126,7 +126,6 @@ pub use spec::{FieldChange, NodeSpec};
 pub use standby::{EarlyBoot, IdleAgent};
 pub use static_network::{StaticNetwork, drive_network_problem};
 pub use step::Step;
-pub use step_kind::StepKind;
 pub use traits::{TRAITS_MAX, Trait};
 
 /// A managed machine.

@@ -2,14 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{DeployInterface, RequestedStep};
+use super::{DeployInterface, FirmwareStep, RequestedStep, UniversalStep};
 use crate::model::Invalid;
+use crate::model::network::Network;
 
 /// A step of a plan, in its stored form: never rename or reuse a name. To dispatch on a step, match
 /// on `Step::kind`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(!remote))]
+#[serde(remote = "Self", rename_all = "snake_case")]
 pub enum Step {
     /// Read the power state with the configured credentials.
     VerifyPower,
@@ -93,9 +94,46 @@ pub enum Step {
     InspectOutOfBand,
     /// End a rollout's turn only when the BMC shows that the deployed system has booted.
     WaitForSystem,
+    /// Move the node's switch ports to a network, with the machine off unless the move is live.
+    #[serde(skip)]
+    MoveNetwork(Network),
 }
 
 impl Step {
+    /// The network to which the step moves the ports, if it is a move.
+    #[must_use]
+    pub const fn network(&self) -> Option<Network> {
+        if let Self::MoveNetwork(network) = self { Some(*network) } else { None }
+    }
+
+    /// The step that an operator requests by name: a universal one, the BMC's, or a plug-in's.
+    #[must_use]
+    pub fn asked_for(step: RequestedStep) -> Self {
+        let universal = UniversalStep::named(&step.step);
+        let step = Box::new(step);
+        match universal {
+            Some(UniversalStep::PowerOn) => Self::PowerOn(step),
+            Some(UniversalStep::PowerOff) => Self::PowerOff(step),
+            Some(UniversalStep::Reboot) => Self::Reboot(step),
+            Some(UniversalStep::Hold) => Self::Hold(step),
+            Some(UniversalStep::Wait) => Self::Wait(step),
+            None if FirmwareStep::is_name(&step.step) => Self::Firmware(step),
+            None => Self::Plugin(step),
+        }
+    }
+
+    /// The operator's request, unless this is a built-in step.
+    #[must_use]
+    pub fn asked(&self) -> Option<&RequestedStep> {
+        use Step::{Firmware, Hold, Plugin, PowerOff, PowerOn, Reboot, Wait};
+        let (PowerOn(step) | PowerOff(step) | Reboot(step) | Hold(step) | Wait(step)
+        | Firmware(step) | Plugin(step)) = self
+        else {
+            return None;
+        };
+        Some(step)
+    }
+
     /// Whether the step acts on the machine. Other steps only read, wait, or work elsewhere.
     #[must_use]
     pub const fn touches_machine(&self) -> bool {

@@ -7,8 +7,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::step_kind::{move_name, move_schedule};
-use super::{RequestedStep, Step, StepKind};
+use super::step_stored::{move_name, move_schedule};
+use super::{RequestedStep, Step};
 
 const AGENT_BOOT: &str = "the agent to boot and call back";
 const FLUSH_AND_POWER_OFF: &str = "the agent to flush the disks and the BMC to power off";
@@ -57,181 +57,181 @@ impl<'a> Info<'a> {
 }
 
 #[expect(clippy::too_many_lines, reason = "one arm for each kind of step")]
-fn info(kind: StepKind<'_>) -> Info<'_> {
+fn info(kind: &Step) -> Info<'_> {
     match kind {
-        StepKind::VerifyPower => Info::new("power", "verify")
+        Step::VerifyPower => Info::new("power", "verify")
             .priority(0)
             .minutes(1)
             .waits_for("the BMC to report the power state"),
-        StepKind::PrepareImage => Info::new("deploy", "prepare_image")
+        Step::PrepareImage => Info::new("deploy", "prepare_image")
             .priority(300)
             .minutes(360)
             .waits_for("the image cache to prepare the image"),
-        StepKind::Deploy => Info::new("deploy", "deploy")
+        Step::Deploy => Info::new("deploy", "deploy")
             .priority(100)
             .minutes(30)
             .in_wait_state()
             .waits_for(AGENT_BOOT),
-        StepKind::PrepareCleaning => Info::new("deploy", "prepare_cleaning")
+        Step::PrepareCleaning => Info::new("deploy", "prepare_cleaning")
             .priority(300)
             .minutes(30)
             .in_wait_state()
             .waits_for(AGENT_BOOT),
-        StepKind::WriteImage => Info::new("deploy", "write_image")
+        Step::WriteImage => Info::new("deploy", "write_image")
             .priority(80)
             .minutes(360)
             .in_wait_state()
             .waits_for("the agent to write the image"),
-        StepKind::RunPlaybook => Info::new("deploy", "run_playbook")
+        Step::RunPlaybook => Info::new("deploy", "run_playbook")
             .priority(80)
             .minutes(360)
             .waits_for("the playbook to end"),
-        StepKind::PinContainer => Info::new("deploy", "pin_container")
+        Step::PinContainer => Info::new("deploy", "pin_container")
             .priority(300)
             .minutes(10)
             .waits_for("the image cache to look up the container"),
-        StepKind::ExecuteBootcInstall => Info::new("deploy", "execute_bootc_install")
+        Step::ExecuteBootcInstall => Info::new("deploy", "execute_bootc_install")
             .priority(80)
             .minutes(360)
             .in_wait_state()
             .waits_for("the container to install itself"),
-        StepKind::PrepareKickstart => Info::new("deploy", "prepare_kickstart")
+        Step::PrepareKickstart => Info::new("deploy", "prepare_kickstart")
             .priority(300)
             .minutes(10)
             .waits_for("the kickstart's template"),
-        StepKind::RunInstaller => Info::new("deploy", "run_installer")
+        Step::RunInstaller => Info::new("deploy", "run_installer")
             .priority(100)
             .minutes(180)
             .in_wait_state()
             .waits_for("the installer to report completion"),
-        StepKind::TearDownInstaller => Info::new("deploy", "tear_down_installer")
+        Step::TearDownInstaller => Info::new("deploy", "tear_down_installer")
             .priority(40)
             .minutes(30)
             .in_wait_state()
             .waits_for("the installer to switch the machine off"),
-        StepKind::WriteConfigdrive => Info::new("deploy", "write_configdrive")
+        Step::WriteConfigdrive => Info::new("deploy", "write_configdrive")
             .priority(70)
             .minutes(30)
             .in_wait_state()
             .waits_for("the agent to write the config drive"),
-        StepKind::PrepareInstanceBoot => Info::new("deploy", "prepare_instance_boot")
+        Step::PrepareInstanceBoot => Info::new("deploy", "prepare_instance_boot")
             .priority(60)
             .minutes(10)
             .waits_for("the BMC to set the boot device"),
-        StepKind::TearDownAgent => Info::new("deploy", "tear_down_agent")
+        Step::TearDownAgent => Info::new("deploy", "tear_down_agent")
             .priority(40)
             .minutes(10)
             .waits_for(FLUSH_AND_POWER_OFF),
-        StepKind::BootInstance => {
+        Step::BootInstance => {
             Info::new("deploy", "boot_instance").priority(20).minutes(10).waits_for(POWER_ON)
         }
-        StepKind::BootRamdisk => Info::new("deploy", "boot_ramdisk")
+        Step::BootRamdisk => Info::new("deploy", "boot_ramdisk")
             .priority(100)
             .minutes(10)
             .waits_for("the BMC to insert the ISO and power on"),
-        StepKind::TearDown => {
+        Step::TearDown => {
             Info::new("deploy", "tear_down").priority(100).minutes(10).waits_for(POWER_OFF)
         }
-        StepKind::EraseDevicesMetadata => Info::new("deploy", "erase_devices_metadata")
+        Step::EraseDevicesMetadata => Info::new("deploy", "erase_devices_metadata")
             .priority(99)
             .minutes(60)
             .in_wait_state()
             .waits_for("the agent to erase the disks' metadata"),
-        StepKind::EraseDevices => Info::new("deploy", "erase_devices")
+        Step::EraseDevices => Info::new("deploy", "erase_devices")
             .priority(10)
             .minutes(72 * 60)
             .in_wait_state()
             .waits_for("the agent to overwrite the disks"),
-        StepKind::DeleteRaid => Info::new("raid", "delete_configuration")
+        Step::DeleteRaid => Info::new("raid", "delete_configuration")
             .priority(100)
             .minutes(10)
             .in_wait_state()
             .waits_for("the agent to delete the RAID arrays"),
-        StepKind::CreateRaid => Info::new("raid", "create_configuration")
+        Step::CreateRaid => Info::new("raid", "create_configuration")
             .priority(0)
             .minutes(30)
             .in_wait_state()
             .waits_for("the agent to create the RAID arrays"),
-        StepKind::DeleteVolumes => Info::new("raid", "delete_configuration")
+        Step::DeleteVolumes => Info::new("raid", "delete_configuration")
             .priority(100)
             .minutes(90)
             .in_wait_state()
             .waits_for("the RAID controllers to delete their volumes"),
-        StepKind::CreateVolumes => Info::new("raid", "create_configuration")
+        Step::CreateVolumes => Info::new("raid", "create_configuration")
             .priority(0)
             .minutes(90)
             .in_wait_state()
             .waits_for("the RAID controllers to create the volumes"),
-        StepKind::InspectOutOfBand => Info::new("inspect", "inspect_hardware")
+        Step::InspectOutOfBand => Info::new("inspect", "inspect_hardware")
             .priority(300)
             .minutes(15)
             .waits_for("the BMC to report the hardware"),
-        StepKind::TearDownCleaning => Info::new("deploy", "tear_down_cleaning")
+        Step::TearDownCleaning => Info::new("deploy", "tear_down_cleaning")
             .priority(0)
             .minutes(10)
             .waits_for(FLUSH_AND_POWER_OFF),
-        StepKind::PrepareInspection => Info::new("inspect", "prepare_inspection")
+        Step::PrepareInspection => Info::new("inspect", "prepare_inspection")
             .priority(300)
             .minutes(30)
             .in_wait_state()
             .waits_for(AGENT_BOOT),
-        StepKind::TearDownInspection => Info::new("inspect", "tear_down_inspection")
+        Step::TearDownInspection => Info::new("inspect", "tear_down_inspection")
             .priority(0)
             .minutes(10)
             .waits_for(POWER_OFF),
-        StepKind::PrepareRescue => Info::new("rescue", "prepare_rescue")
+        Step::PrepareRescue => Info::new("rescue", "prepare_rescue")
             .priority(300)
             .minutes(30)
             .in_wait_state()
             .waits_for(AGENT_BOOT),
-        StepKind::Rescue => Info::new("rescue", "rescue")
+        Step::Rescue => Info::new("rescue", "rescue")
             .priority(100)
             .minutes(10)
             .in_wait_state()
             .waits_for("the agent to enable the rescue login"),
-        StepKind::TearDownRescue => {
+        Step::TearDownRescue => {
             Info::new("rescue", "tear_down_rescue").priority(100).minutes(10).waits_for(POWER_OFF)
         }
-        StepKind::PrepareService => Info::new("deploy", "prepare_service")
+        Step::PrepareService => Info::new("deploy", "prepare_service")
             .priority(300)
             .minutes(30)
             .in_wait_state()
             .waits_for(AGENT_BOOT),
-        StepKind::TearDownService => Info::new("deploy", "tear_down_service")
+        Step::TearDownService => Info::new("deploy", "tear_down_service")
             .priority(80)
             .minutes(10)
             .waits_for(FLUSH_AND_POWER_OFF),
-        StepKind::WaitForBoot(seconds) => Info::new("deploy", "wait_for_boot")
+        &Step::WaitForBoot(seconds) => Info::new("deploy", "wait_for_boot")
             .priority(10)
             .timeout(Duration::from_secs(seconds.into()))
             .waits_for("the deployed system to boot and report in"),
-        StepKind::WaitForSystem => Info::new("deploy", "wait_for_system")
+        Step::WaitForSystem => Info::new("deploy", "wait_for_system")
             .priority(0)
             .minutes(10)
             .waits_for("the deployed system to boot"),
-        StepKind::MoveNetwork(network) => {
+        &Step::MoveNetwork(network) => {
             let (priority, timeout) = move_schedule(network);
             Info::new("deploy", move_name(network))
                 .priority(priority)
                 .timeout(timeout)
                 .waits_for("its switch ports to be moved")
         }
-        StepKind::Plugin(step) => Info::requested("deploy", step)
+        Step::Plugin(step) => Info::requested("deploy", step)
             .in_wait_state()
             .waits_for("the agent's plug-in to do the step"),
-        StepKind::PowerOn(step) => Info::requested("power", step).waits_for(POWER_ON),
-        StepKind::PowerOff(step) => Info::requested("power", step).waits_for(POWER_OFF),
-        StepKind::Reboot(step) => {
+        Step::PowerOn(step) => Info::requested("power", step).waits_for(POWER_ON),
+        Step::PowerOff(step) => Info::requested("power", step).waits_for(POWER_OFF),
+        Step::Reboot(step) => {
             Info::requested("power", step).waits_for("the BMC to power off and on")
         }
-        StepKind::Hold(step) => {
+        Step::Hold(step) => {
             Info::requested("deploy", step).waits_for("a person to end the hold with `unhold`")
         }
-        StepKind::Wait(step) if step.wait_seconds().is_some() => {
+        Step::Wait(step) if step.wait_seconds().is_some() => {
             Info::requested("deploy", step).waits_for("time to pass")
         }
-        StepKind::Wait(step) => Info::requested("deploy", step).waits_for("the agent to call back"),
-        StepKind::Firmware(step) => {
+        Step::Wait(step) => Info::requested("deploy", step).waits_for("the agent to call back"),
+        Step::Firmware(step) => {
             let (interface, name) = step.by_interface();
             Info { name, ..Info::requested(interface, step) }
                 .waits_for("the machine's firmware to take the change")
@@ -243,43 +243,43 @@ impl Step {
     /// The hardware interface that it belongs to.
     #[must_use]
     pub fn interface(&self) -> &str {
-        info(self.kind()).interface
+        info(self).interface
     }
 
     /// Its name within the interface.
     #[must_use]
     pub fn name(&self) -> &str {
-        info(self.kind()).name
+        info(self).name
     }
 
     /// Its priority. Higher runs first.
     #[must_use]
     pub fn priority(&self) -> u32 {
-        info(self.kind()).priority
+        info(self).priority
     }
 
     /// Its timeout, which covers all attempts by all conductors.
     #[must_use]
     pub fn limit(&self) -> Duration {
-        info(self.kind()).timeout
+        info(self).timeout
     }
 
     /// Whether the node is in a wait state while it runs.
     #[must_use]
     pub fn waits_for_agent(&self) -> bool {
-        info(self.kind()).in_wait_state
+        info(self).in_wait_state
     }
 
     /// What the node waits for while it runs, as a phrase that follows "waits for".
     #[must_use]
     pub fn waits_for(&self) -> &'static str {
-        info(self.kind()).waits_for
+        info(self).waits_for
     }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Info { interface, name, .. } = info(self.kind());
+        let Info { interface, name, .. } = info(self);
         write!(f, "{interface}.{name}")
     }
 }

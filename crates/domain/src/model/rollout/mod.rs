@@ -15,8 +15,9 @@ use imbl::{OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::model::RequestError;
 use crate::model::ids::{NodeId, PlanId, RolloutId};
-use crate::model::{Cause, Invalid, Refused, Timestamp};
+use crate::model::{Cause, Invalid, Timestamp};
 
 pub use schedule::{Group, KeyLimit, RolloutOptions, Schedule, Turns};
 pub use spec::{HealthCheck, HealthCheckKind, IN_FLIGHT_MAX, Limits, NODES_MAX, RolloutSpec};
@@ -75,14 +76,14 @@ impl RolloutPlan {
     ///
     /// # Errors
     /// If all nodes are skipped for other reasons.
-    pub fn check_not_empty(&self) -> Result<(), Refused> {
+    pub fn check_not_empty(&self) -> Result<(), RequestError> {
         if !self.nodes.is_empty() {
             return Ok(());
         }
         let first = self.skipped.first().map_or("none was named", |skipped| &skipped.reason);
         let reason = format!("include no eligible node: {first}");
         let invalid = Invalid::new("nodes", &self.skipped.len().to_string(), reason);
-        Err(Refused::new(invalid, Cause::NotEnoughNodes))
+        Err(RequestError::new(invalid, Cause::NotEnoughNodes))
     }
 }
 

@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::{Credential, Grant, HostState, Issuer, Phase, Reboot, Service, Site};
-use crate::model::{Refused, Timestamp};
+use crate::model::RequestError;
+use crate::model::Timestamp;
 
 /// A change of the site. `members` are the ids of the Raft members, which the state does not hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +67,11 @@ impl Site {
         after.execute(command.clone(), now).is_ok() && after != *self
     }
 
-    pub(crate) fn execute(&mut self, command: SiteCommand, now: Timestamp) -> Result<(), Refused> {
+    pub(crate) fn execute(
+        &mut self,
+        command: SiteCommand,
+        now: Timestamp,
+    ) -> Result<(), RequestError> {
         match command {
             SiteCommand::Set { values } => self.set(values),
             SiteCommand::ReportSettings { member, values, members } => {

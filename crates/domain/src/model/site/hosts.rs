@@ -6,8 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::{Site, Token};
+use crate::model::RequestError;
 use crate::model::ids::Incarnation;
-use crate::model::{Cause, Invalid, Refused, Rejection, Timestamp};
+use crate::model::{Cause, Invalid, Timestamp};
 
 /// The number of hosts that run each optional service.
 pub const SLOTS: usize = 3;
@@ -361,13 +362,13 @@ impl Site {
         Ok(())
     }
 
-    fn host_mut(&mut self, id: u64) -> Result<&mut Host, Rejection> {
-        let unknown = || Rejection::NotFound { kind: "host".into(), reference: id.to_string() };
+    fn host_mut(&mut self, id: u64) -> Result<&mut Host, RequestError> {
+        let unknown = || RequestError::not_found("host", &id.to_string());
         self.hosts.get_mut(&id).ok_or_else(unknown)
     }
 
     /// All at once, so that two hosts can exchange their addresses.
-    pub(super) fn move_hosts(&mut self, addresses: &[(u64, IpAddr)]) -> Result<(), Rejection> {
+    pub(super) fn move_hosts(&mut self, addresses: &[(u64, IpAddr)]) -> Result<(), RequestError> {
         for (id, address) in addresses {
             self.host_mut(*id)?.address = *address;
         }
@@ -380,14 +381,18 @@ impl Site {
     }
 
     /// One host at a time, or two operators could take the quorum together.
-    pub(super) fn set_reboot(&mut self, id: u64, reboot: Option<Reboot>) -> Result<(), Refused> {
+    pub(super) fn set_reboot(
+        &mut self,
+        id: u64,
+        reboot: Option<Reboot>,
+    ) -> Result<(), RequestError> {
         let other = self.running_hosts().find(|(other, it)| *other != id && it.reboot.is_some());
         if let Some((other, _)) = reboot.and(other) {
             let reason = format!(
                 "must wait until host {other} is back from its reboot; `bessemer host \
                  prepare-reboot {other} --cancel` ends that"
             );
-            return Err(Refused::new(
+            return Err(RequestError::new(
                 Invalid::new("host", &id.to_string(), reason),
                 Cause::OtherHostBusy,
             ));
@@ -397,7 +402,7 @@ impl Site {
         Ok(())
     }
 
-    pub(super) fn retire_host(&mut self, id: u64, state: HostState) -> Result<(), Rejection> {
+    pub(super) fn retire_host(&mut self, id: u64, state: HostState) -> Result<(), RequestError> {
         let host = self.host_mut(id)?;
         host.state = host.state.max(state);
         if self.hosts.values().all(|host| host.state != HostState::Active) {

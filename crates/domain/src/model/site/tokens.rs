@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{JoinToken, Site};
-use crate::model::{Invalid, Rejection, Timestamp};
+use crate::model::RequestError;
+use crate::model::{Invalid, Timestamp};
 
 /// The shortest prefix of a hash that selects a token.
 const ID_DIGITS_MIN: usize = 8;
@@ -70,10 +71,10 @@ impl Site {
         tokens.find(|(sha256, _)| sha256.starts_with(reference))
     }
 
-    pub(super) fn revoke_token(&mut self, reference: &str) -> Result<(), Rejection> {
+    pub(super) fn revoke_token(&mut self, reference: &str) -> Result<(), RequestError> {
         let hashes: Vec<_> = self.find_tokens(reference).map(|(hash, _)| hash.clone()).collect();
         if hashes.is_empty() {
-            return Err(Rejection::NotFound { kind: "token".into(), reference: reference.into() });
+            return Err(RequestError::not_found("token", reference));
         }
         for hash in hashes {
             self.tokens.entry(hash).and_modify(|token| token.is_revoked = true);

@@ -5,6 +5,7 @@ use super::{
     check_replacement, denied, grants, is_seen,
 };
 use crate::machine::{CommandBody, ProvisionVerb, State};
+use crate::model::RequestError;
 use crate::model::ids::NodeId;
 use crate::model::network::is_network_key;
 use crate::model::node::{
@@ -13,7 +14,7 @@ use crate::model::node::{
 };
 use crate::model::order::PRIVATE_PARTS;
 use crate::model::tenure::Item;
-use crate::model::{Cause, Invalid, Refused, Rejection};
+use crate::model::{Cause, Invalid};
 
 pub(super) const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
 
@@ -75,7 +76,7 @@ pub fn check_instance(state: &State, node: &Node) -> Result<(), Refusal> {
     }
     if state.is_uncleaned_for(node, project) {
         let reason = state.uncleaned_reason(node);
-        return Err(Refusal::Rejected(Refused::of_node(
+        return Err(Refusal::Rejected(RequestError::of_node(
             &node.label(),
             Cause::NodeNotCleaned,
             reason,
@@ -89,11 +90,10 @@ pub(super) fn seen_node<'a>(
     state: &'a State,
     id: NodeId,
 ) -> Result<&'a Node, Refusal> {
-    state.node(id).filter(|node| is_seen(Some(project), node)).ok_or_else(|| {
-        Refusal::Rejected(
-            Rejection::NotFound { kind: "node".to_owned(), reference: id.to_string() }.into(),
-        )
-    })
+    state
+        .node(id)
+        .filter(|node| is_seen(Some(project), node))
+        .ok_or_else(|| Refusal::Rejected(RequestError::not_found("node", &id.to_string())))
 }
 
 /// Checks that the project is the node's owner or its system's user, as the command requires.

@@ -59,8 +59,7 @@ pub fn check_port_change(
             PortSpec { pxe_enabled: spec.pxe_enabled, ..PortSpec::new(spec.node, spec.address) };
         (spec.node, ENROLL, **spec == plain)
     } else if let CommandBody::UpdatePort { port, changes, .. } = body {
-        let node =
-            state.ports().existing(*port).map_err(|it| Refusal::Rejected(it.into()))?.spec.node;
+        let node = state.ports().existing(*port).map_err(Refusal::Rejected)?.spec.node;
         (node, PORT_ADDRESS, changes.iter().all(|it| matches!(it, PortChange::Address(_))))
     } else {
         return Ok(());

@@ -13,9 +13,10 @@ pub use self::hardware::{check_enrollment, check_port_change};
 pub use self::view::View;
 use crate::machine::State;
 use crate::machine::rules::network::isolation::may_be_on_service_network;
+use crate::model::RequestError;
 use crate::model::node::{Node, ProvisionState};
 use crate::model::tenure::Item;
-use crate::model::{Cause, Invalid, Refused};
+use crate::model::{Cause, Invalid};
 
 /// Why a project may not give a command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +35,7 @@ pub enum Refusal {
     },
     /// The node does not exist for the project, or is not in a state that it may use.
     #[error(transparent)]
-    Rejected(Refused),
+    Rejected(RequestError),
     /// An operator must first release the node after a restore.
     #[error(
         "project {project} may not change node {node}: an operator has not released it since a restore"
@@ -45,6 +46,20 @@ pub enum Refusal {
         /// The node's name or id.
         node: String,
     },
+}
+
+impl From<Refusal> for RequestError {
+    fn from(refusal: Refusal) -> Self {
+        let message = refusal.to_string();
+        match refusal {
+            Refusal::Denied { project, action, .. } => {
+                Self::denied_to_project(&project, &action, message)
+            }
+            Refusal::Held { project, .. } => Self::denied_to_project(&project, "change", message)
+                .because(crate::Cause::RestoreHold),
+            Refusal::Rejected(error) => error,
+        }
+    }
 }
 
 impl From<Invalid> for Refusal {
@@ -105,7 +120,7 @@ pub fn check_released(project: Option<&str>, state: &State, node: &Node) -> Resu
 pub fn check_cleaned(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
     if !View::new(project, state, node).admits(&Item::Disks) {
         let reason = state.uncleaned_reason(node);
-        return Err(Refusal::Rejected(Refused::of_node(
+        return Err(Refusal::Rejected(RequestError::of_node(
             &node.label(),
             Cause::NodeNotCleaned,
             reason,
@@ -132,7 +147,7 @@ pub fn check_erased(project: Option<&str>, state: &State, node: &Node) -> Result
         "to erase it, provide the node"
     };
     let reason = format!("may still hold the data of an earlier tenant or of the site; {remedy}");
-    Err(Refusal::Rejected(Refused::of_node(&node.label(), Cause::NodeNotCleaned, reason)))
+    Err(Refusal::Rejected(RequestError::of_node(&node.label(), Cause::NodeNotCleaned, reason)))
 }
 
 /// Refuses a lessee a deployment that would be completed from an inherited one.

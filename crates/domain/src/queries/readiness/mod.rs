@@ -16,7 +16,7 @@ use crate::model::cleaning::CLEAR_TPM;
 use crate::model::ids::PlanId;
 use crate::model::node::{
     Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, DiskHints,
-    DiskPolicy, HardwareType, KernelArguments, Node, Plan, PlanKind, RaidKind, Step, StepKind,
+    DiskPolicy, HardwareType, KernelArguments, Node, Plan, PlanKind, RaidKind, Step,
 };
 use crate::model::{Invalid, Problem, Reason};
 use crate::queries::lookup;
@@ -311,7 +311,7 @@ pub fn is_simulated(state: &State, node: &Node, kind: PlanKind) -> bool {
 fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
     let problem = |reason, message| Err(Problem { reason, message });
     for step in plan.steps.iter().map(|planned| &planned.step) {
-        let powers_off = matches!(step.kind(), StepKind::PowerOff(_) | StepKind::RunInstaller);
+        let powers_off = matches!(step, Step::PowerOff(_) | Step::RunInstaller);
         if node.spec.disable_power_off && powers_off {
             return problem(
                 Reason::PowerOffDisabled,

@@ -165,7 +165,7 @@ fn adoption_without_a_vlan_stops_an_agent_that_may_still_run() {
     assert!(applied(&world).starts_with("idle"));
 
     world.verb(adopt()).unwrap();
-    world.begin(Step::switch_to(Network::Tenant));
+    world.begin(Step::MoveNetwork(Network::Tenant));
     assert!(attachment(&world).due_move().is_some_and(|it| !it.is_live));
 }
 

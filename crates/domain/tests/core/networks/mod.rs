@@ -16,13 +16,13 @@ use bessemer_domain::model::port::{PortChange, PortSpec};
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::queries::effects::Effect;
 use bessemer_domain::queries::network::check_start;
-use bessemer_domain::{CommandBody, Event, Outcome};
+use bessemer_domain::{CommandBody, Event};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::node_record::observe;
 use crate::standby::{deploy, keep_after};
-use crate::world::{World, deployment};
+use crate::world::{Outcome, World, deployment};
 
 const SWITCH: &str = "02:00:00:00:00:01";
 
@@ -215,7 +215,7 @@ fn noop_has_no_step_and_no_record() {
 fn failed_move_powers_off_and_resets_both_settings() {
     let mut world = available();
     deploy(&mut world, deployment());
-    world.begin(Step::switch_to(Network::Tenant));
+    world.begin(Step::MoveNetwork(Network::Tenant));
     assert!(check_start(&world.state, world.node()).is_err());
     fail_step(&mut world);
     assert_eq!(resets(&world), ["access/native_vlan=10", "access/native_vlan=100"]);
@@ -250,7 +250,7 @@ fn power_request_retries_a_failed_move_first() {
 fn second_attempt_of_a_step_keeps_the_recorded_move() {
     let mut world = available();
     deploy(&mut world, deployment());
-    world.begin(Step::switch_to(Network::Tenant));
+    world.begin(Step::MoveNetwork(Network::Tenant));
     let recorded = attachment(&world).clone();
     world.report(StepReport::Started);
     assert_eq!(*attachment(&world), recorded);
@@ -263,7 +263,7 @@ fn reset_names_the_applied_vlan_after_the_setting_has_changed() {
     world.begin(Step::WriteImage);
     set(&mut world, &[("ironic_networking.provisioning_network", "access/native_vlan=20")]);
     world.report(StepReport::Completed(Box::new(crate::world::result_of(Step::WriteImage))));
-    world.begin(Step::switch_to(Network::Tenant));
+    world.begin(Step::MoveNetwork(Network::Tenant));
     assert_eq!(resets(&world), ["access/native_vlan=10"]);
 }
 

@@ -22,7 +22,7 @@ fn vif_is_bound_for_the_tenant_and_ends_with_the_deployment() {
     add_deployed(&mut world);
     assert_eq!(applied(&world), "tenant: 52:54:00:00:00:02: VIF a");
     world.verb(ProvisionVerb::Undeploy).unwrap();
-    world.begin(Step::switch_to(Network::Idle));
+    world.begin(Step::MoveNetwork(Network::Idle));
     assert_eq!(resets(&world), ["a"]);
     world.settle();
     assert_eq!(attachment(&world).vifs, []);

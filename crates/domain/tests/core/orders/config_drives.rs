@@ -1,13 +1,14 @@
 //! Sealed config drives, and a rollout that gives each node its own network data.
 
+use bessemer_domain::ErrorKind;
 use bessemer_domain::model::node::{ConfigDrive, DriveHolder, DriveSlot, FieldChange, Verb};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::RolloutSpec;
 use bessemer_domain::queries::warnings::of_network_cards;
-use bessemer_domain::{Outcome, Rejection};
 
 use super::*;
 use crate::rollouts;
+use crate::world::Outcome;
 
 /// The core opens no part, so any text will do as a ciphertext.
 fn sealed(key: &str, part: &str) -> ConfigDrive {
@@ -87,7 +88,7 @@ fn drive_of_a_later_deployment_is_not_replaced() {
     rebuild(&mut world, with_drive(sealed("old", "vendor_data")));
     let holder = DriveHolder::Node(world.subject, DriveSlot::Current);
     let refused = reseal(&mut world, holder, version).unwrap_err();
-    assert!(matches!(refused, Rejection::VersionConflict { .. }), "{refused}");
+    assert!(matches!(refused, ErrorKind::VersionConflict { .. }), "{refused}");
 }
 
 fn network_data(address: &str) -> serde_json::Map<String, serde_json::Value> {

@@ -8,13 +8,13 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::port::MacAddress;
-use bessemer_domain::{CommandBody, Outcome, State};
+use bessemer_domain::{CommandBody, State};
 use serde_json::json;
 use uuid::Uuid;
 
 use super::{image, order};
 use crate::node_record::{board, observe};
-use crate::world::World;
+use crate::world::{Outcome, World};
 
 fn id(number: u128) -> NodeId {
     NodeId::new(Uuid::from_u128(0x300 + number))

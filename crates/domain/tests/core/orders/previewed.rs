@@ -8,13 +8,13 @@ use bessemer_domain::model::node::{
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::RolloutSpec;
 use bessemer_domain::queries::preview::{bind, preview, preview_turn};
-use bessemer_domain::{Command, CommandBody, Outcome};
+use bessemer_domain::{Command, CommandBody};
 use serde_json::json;
 use uuid::Uuid;
 
 use super::{active, image, raid_step};
 use crate::rollouts;
-use crate::world::{World, custom_agent, requested};
+use crate::world::{Outcome, World, custom_agent, requested};
 
 fn trial(world: &World, verb: ProvisionVerb) -> Command {
     let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };

@@ -6,9 +6,10 @@ use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{Html, IntoResponse, Response};
+use bessemer_domain::RequestError;
 use bessemer_domain::{Event, EventRecord, Revision, Subject};
 use bessemer_ledger::Ledger;
-use bessemer_wire::{ApiError, event, words};
+use bessemer_wire::{event, words};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -82,7 +83,7 @@ pub(super) async fn export(
 }
 
 /// The event of a revision, as a line of JSON.
-fn line(ledger: &Ledger, revision: Revision) -> Result<String, ApiError> {
+fn line(ledger: &Ledger, revision: Revision) -> Result<String, RequestError> {
     let stored = search::read(ledger, revision)?;
     let record = stored.map(|stored| event::masked_record(&stored.record)).transpose()?;
     Ok(format!("{}\n", serde_json::Value::Object(record.unwrap_or_default())))

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::{EventRecord, Invalid, Revision, State, Subject};
 use bessemer_ledger::{Ledger, StoredEvent};
-use bessemer_wire::ApiError;
 
 use super::Fields;
 use crate::operations::event::filter;
@@ -36,7 +36,7 @@ pub(super) struct Found {
 }
 
 impl Search {
-    pub(super) fn try_new(fields: &Fields, state: &State) -> Result<Self, ApiError> {
+    pub(super) fn try_new(fields: &Fields, state: &State) -> Result<Self, RequestError> {
         let subject = match fields.node.trim() {
             "" => None,
             node => Some(Subject::Node(node.parse::<NodeReference>()?.id(state)?)),
@@ -63,7 +63,7 @@ impl Search {
         ledger: &Ledger,
         state: &State,
         count: usize,
-    ) -> Result<Found, ApiError> {
+    ) -> Result<Found, RequestError> {
         let (revisions, older) = self.revisions(ledger, state, count)?;
         let mut found = Found { events: Vec::new(), older, names: BTreeMap::new() };
         for revision in revisions {
@@ -81,7 +81,7 @@ impl Search {
         ledger: &Ledger,
         state: &State,
         count: usize,
-    ) -> Result<(Vec<Revision>, Option<u64>), ApiError> {
+    ) -> Result<(Vec<Revision>, Option<u64>), RequestError> {
         let (mut found, mut scanned) = (Vec::new(), 0);
         // A position is a revision or, with a subject, a sequence number in its history.
         let mut place = self.subject.as_ref().map_or(self.to, |it| state.version_of(it));
@@ -116,7 +116,7 @@ impl Search {
         ledger: &Ledger,
         begin: u64,
         end: u64,
-    ) -> Result<Vec<(Revision, bool)>, ApiError> {
+    ) -> Result<Vec<(Revision, bool)>, RequestError> {
         let dropped = ledger.dropped().revision;
         let (mut after, mut window) = (begin, Vec::new());
         while after < end {
@@ -172,7 +172,10 @@ impl Found {
     }
 }
 
-pub(super) fn read(ledger: &Ledger, revision: Revision) -> Result<Option<StoredEvent>, ApiError> {
+pub(super) fn read(
+    ledger: &Ledger,
+    revision: Revision,
+) -> Result<Option<StoredEvent>, RequestError> {
     let found = ledger.events_after(Revision(revision.0 - 1), 1).map_err(ledger_error::loading)?;
     Ok(found.into_iter().next())
 }

@@ -14,9 +14,9 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{Html, IntoResponse, Response};
 use bessemer_access::Who;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{Node, ProvisionState};
 use bessemer_domain::{State as ClusterState, Tip};
-use bessemer_wire::ApiError;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -122,7 +122,7 @@ pub(super) async fn snapshot(
     State(dashboard): Shared,
     Query(search): Query<Search>,
 ) -> Result<Response, Problem> {
-    let view = View::try_new(&search).map_err(ApiError::from)?;
+    let view = View::try_new(&search).map_err(RequestError::from)?;
     let state = dashboard.api.ledger.state();
     // Tens of thousands of rows take a moment.
     let made = tokio::task::spawn_blocking(move || row::snapshot(&state, &view).to_string()).await;
@@ -137,7 +137,7 @@ pub(super) async fn live(
     Extension(who): Extension<Who>,
     Query(search): Query<Search>,
 ) -> Result<Response, Problem> {
-    let view = View::try_new(&search).map_err(ApiError::from)?;
+    let view = View::try_new(&search).map_err(RequestError::from)?;
     let from = from.ok().map(|Query(from)| from);
     let changes = changes::follow(Arc::clone(&dashboard), from, view, may_act(&who));
     Ok(stream::answer(&dashboard, changes))

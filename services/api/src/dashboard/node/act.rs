@@ -6,9 +6,9 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use bessemer_access::Who;
 use bessemer_domain::Invalid;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{JsonMap, Verb};
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 
 use super::form::{self, Fields};
 use super::verb::Action;
@@ -53,7 +53,7 @@ pub(super) async fn send(
 }
 
 /// Names an invalid field as the form does.
-pub(super) fn with_form_labels(failure: ApiError) -> ApiError {
+pub(super) fn with_form_labels(failure: RequestError) -> RequestError {
     let Some(invalid) = failure.invalid() else { return failure };
     let label = match invalid.field.trim_start_matches("deployment.") {
         "image.checksum" if invalid.value.is_empty() => {
@@ -79,7 +79,7 @@ async fn call(
     node: String,
     action: Action,
     fields: Fields,
-) -> Result<(), ApiError> {
+) -> Result<(), RequestError> {
     let requester = &Requester::new(who.clone());
     if let Some(mut order) = order(node.clone(), action, &fields)? {
         order.expected_facts = fields.facts.split_whitespace().map(str::to_owned).collect();
@@ -118,7 +118,7 @@ pub(super) fn order(
     node: String,
     action: Action,
     fields: &Fields,
-) -> Result<Option<v1::NodeOrder>, ApiError> {
+) -> Result<Option<v1::NodeOrder>, RequestError> {
     use v1::node_order::Action as Order;
     let verb = |node| v1::NodeVerbRequest { node, ..Default::default() };
     let power = |node, target: v1::PowerTarget| {
@@ -174,7 +174,7 @@ fn clean_steps(fields: &Fields) -> Vec<String> {
     .collect()
 }
 
-fn deploy(node: String, fields: &Fields) -> Result<v1::DeployNodeRequest, ApiError> {
+fn deploy(node: String, fields: &Fields) -> Result<v1::DeployNodeRequest, RequestError> {
     let meta_data: JsonMap =
         [("hostname", fields.hostname.trim()), ("public_keys", fields.ssh_key.trim())]
             .into_iter()

@@ -4,9 +4,10 @@ use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{HardwareType, JsonMap, Node};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, json};
+use bessemer_wire::json;
 use maud::html;
 use serde::Deserialize;
 use uuid::Uuid;
@@ -115,11 +116,11 @@ impl Fields {
     }
 }
 
-fn current(dashboard: &Dashboard, reference: &str) -> Result<(String, Fields), ApiError> {
+fn current(dashboard: &Dashboard, reference: &str) -> Result<(String, Fields), RequestError> {
     dashboard.api.ledger.look(|state| {
         let node = state
             .node(super::found(state, reference)?)
-            .ok_or_else(|| ApiError::not_found("node", reference))?;
+            .ok_or_else(|| RequestError::not_found("node", reference))?;
         Ok((node.id.to_string(), Fields::of(node)))
     })
 }

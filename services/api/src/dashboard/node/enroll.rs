@@ -5,10 +5,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
+use bessemer_domain::ErrorCode;
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::HardwareType;
 use bessemer_proto::v1;
-use bessemer_wire::ErrorCode;
 
 use super::edit::{Fields, page};
 use crate::dashboard::Shared;

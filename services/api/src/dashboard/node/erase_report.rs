@@ -4,8 +4,9 @@ use axum::Extension;
 use axum::extract::{Path, Query, State};
 use axum::response::Html;
 use bessemer_access::Who;
+use bessemer_domain::RequestError;
 use bessemer_proto::{message, v1};
-use bessemer_wire::{ApiError, erasure};
+use bessemer_wire::erasure;
 use maud::{Markup, html};
 
 use crate::dashboard::Shared;
@@ -28,7 +29,7 @@ pub(crate) async fn page(
 ) -> Result<Html<String>, Problem> {
     let has_none = revision == 0
         && dashboard.api.ledger.look(|state| {
-            Ok::<_, ApiError>(state.last_erasure(super::found(state, &node)?).is_none())
+            Ok::<_, RequestError>(state.last_erasure(super::found(state, &node)?).is_none())
         })?;
     let main = if has_none {
         html! { h1 { "Erase report" } p { "No erasure of this node has been recorded." } }

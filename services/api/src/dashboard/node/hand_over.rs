@@ -6,9 +6,9 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::Invalid;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::Node;
 use bessemer_proto::{message, v1};
-use bessemer_wire::ApiError;
 use maud::{Markup, html};
 use serde::Deserialize;
 use uuid::Uuid;
@@ -69,7 +69,7 @@ pub(in crate::dashboard) async fn send(
         dashboard.api.hand_over_nodes(&Requester::new(who), request).await
     } else {
         let reason = "must name the new lessee or owner, and be empty to end a lease";
-        Err(ApiError::from(Invalid::new("project", project, reason)))
+        Err(RequestError::from(Invalid::new("project", project, reason)))
     };
     let (status, page) = match handed.map_err(Problem::from) {
         Ok(response) => (StatusCode::OK, render(&dashboard, &result(&nodes, &response))),

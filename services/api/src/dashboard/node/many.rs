@@ -11,8 +11,8 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::Invalid;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{Node, Verb};
-use bessemer_wire::ApiError;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -48,7 +48,7 @@ pub(super) fn selected<'a>(
     let references: std::collections::BTreeSet<_> =
         references.filter(|it| !it.is_empty()).collect();
     if !(1..=NODES_MAX).contains(&references.len()) {
-        return Err(ApiError::from(Invalid::new(
+        return Err(RequestError::from(Invalid::new(
             "nodes",
             &references.len().to_string(),
             format!("are selected; select 1 to {NODES_MAX}"),

@@ -25,12 +25,12 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Response};
 use bessemer_access::{Role, Who};
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::operation::Operation;
 use bessemer_domain::{State as ClusterState, Subject};
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 use futures::FutureExt;
 use maud::html;
 
@@ -114,7 +114,7 @@ fn page_with(
     Ok(Html(page.with(&dashboard.api, &main).into_string()))
 }
 
-fn found(state: &ClusterState, reference: &str) -> Result<NodeId, ApiError> {
+fn found(state: &ClusterState, reference: &str) -> Result<NodeId, RequestError> {
     let reference: NodeReference = reference.parse()?;
     Ok(reference.find(state)?.id)
 }
@@ -122,9 +122,10 @@ fn found(state: &ClusterState, reference: &str) -> Result<NodeId, ApiError> {
 fn known(dashboard: &Dashboard, id: NodeId) -> Result<NodeData, Problem> {
     let api = &dashboard.api;
     let (node, ports, version) = api.ledger.look(|state| {
-        let node = state.node(id).ok_or_else(|| ApiError::not_found("node", &id.to_string()))?;
+        let node =
+            state.node(id).ok_or_else(|| RequestError::not_found("node", &id.to_string()))?;
         let ports = state.ports().of(id).map(|port| port.spec.address.to_string()).collect();
-        Ok::<_, ApiError>((api.node_message(state, node), ports, node.version))
+        Ok::<_, RequestError>((api.node_message(state, node), ports, node.version))
     })?;
     let subject = Subject::Node(id);
     let (mut after, mut events) = (version.saturating_sub(EVENTS_SHOWN), Vec::new());

@@ -5,11 +5,12 @@ use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::network::{Backend, SWITCHPORT, Switchport};
 use bessemer_domain::model::node::{JsonMap, implementations};
 use bessemer_domain::model::port::Port;
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, json, network};
+use bessemer_wire::{json, network};
 use maud::{Markup, html};
 use prost_types::FieldMask;
 use serde::Deserialize;
@@ -107,7 +108,7 @@ async fn apply(
     requester: &Requester,
     node: String,
     fields: &Fields,
-) -> Result<(), ApiError> {
+) -> Result<(), RequestError> {
     let api = &dashboard.api;
     let command_id = fields.command_id.clone();
     match fields.change {
@@ -146,7 +147,7 @@ async fn apply(
 }
 
 /// Keeps the keys of the link that the form does not have, and an untouched `switchport`.
-fn port_update(port: &Port, fields: &Fields) -> Result<v1::UpdatePortRequest, ApiError> {
+fn port_update(port: &Port, fields: &Fields) -> Result<v1::UpdatePortRequest, RequestError> {
     let mut link = port.spec.local_link_connection.clone();
     let values = [&fields.switch_id, &fields.port_id, &fields.switch_info];
     for (key, value) in LINK_KEYS.into_iter().zip(values) {

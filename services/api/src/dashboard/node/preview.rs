@@ -1,11 +1,12 @@
 //! The preview on a confirmation page. The form carries its facts.
 
 use bessemer_access::Who;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Verb;
 use bessemer_proto::v1;
 use bessemer_wire::preview::{DISK_COLUMNS, disk_rows, summary};
-use bessemer_wire::{ApiError, redact};
+use bessemer_wire::redact;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
 
@@ -48,7 +49,7 @@ pub(super) async fn section(
         .filter_map(|(_, it)| Some(it.as_ref().ok()?.as_ref()?.facts.as_str()))
         .collect();
     if facts.is_empty()
-        && previews.iter().any(|it| it.1.as_ref().is_err_and(|it| it.rejection().is_some()))
+        && previews.iter().any(|it| it.1.as_ref().is_err_and(RequestError::is_due_to_state))
     {
         // The refusal may end while the page is open, and empty facts would bind nothing.
         facts.push(FACTS_OF_NO_NODE);
@@ -87,7 +88,7 @@ async fn preview(
     node: NodeId,
     action: Action,
     mut fields: Fields,
-) -> Result<Option<v1::OrderPreview>, ApiError> {
+) -> Result<Option<v1::OrderPreview>, RequestError> {
     if action.consequence().is_none()
         || (action == Action::Provision(Verb::Service) && fields.step.is_empty())
     {

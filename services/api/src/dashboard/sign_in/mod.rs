@@ -13,8 +13,8 @@ use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use bessemer_access::oidc::Provider;
 use bessemer_access::{Refusal, SiteToken, Who, table};
+use bessemer_domain::RequestError;
 use bessemer_runtime::tls::Peer;
-use bessemer_wire::Failure;
 use maud::html;
 use serde::Deserialize;
 
@@ -62,7 +62,7 @@ pub(super) async fn admit(
         Err(Refusal::Unauthenticated { .. }) if is_page => provider::renewal(&dashboard, &parts)
             .unwrap_or_else(|| Redirect::to("/sign-in"))
             .into_response(),
-        Err(refusal) => Problem::from(Failure::from(refusal)).into_response(),
+        Err(refusal) => Problem::from(RequestError::from(refusal)).into_response(),
     }
 }
 
@@ -168,7 +168,7 @@ async fn enter(
         }
         Ok(Who::Unasked(_) | Who::Nobody) => Ok(None),
         Err(Refusal::Unauthenticated { why, .. }) => Err(again(StatusCode::UNAUTHORIZED, &why)),
-        Err(refusal) => Err(Problem::from(Failure::from(refusal)).into_response()),
+        Err(refusal) => Err(Problem::from(RequestError::from(refusal)).into_response()),
     }
 }
 

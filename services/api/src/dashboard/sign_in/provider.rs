@@ -9,8 +9,8 @@ use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{AppendHeaders, Html, IntoResponse, Redirect, Response};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use bessemer_domain::RequestError;
 use bessemer_runtime::tls::Peer;
-use bessemer_wire::Failure;
 use maud::html;
 use serde::Deserialize;
 
@@ -107,7 +107,7 @@ pub(in crate::dashboard) async fn finish_sign_in(
         Err(reason) => {
             return match guard.attempt(WHAT, Some(peer.address)) {
                 Ok(()) => refused(&dashboard, StatusCode::BAD_GATEWAY, &reason),
-                Err(refusal) => Problem::from(Failure::from(refusal)).into_response(),
+                Err(refusal) => Problem::from(RequestError::from(refusal)).into_response(),
             };
         }
     };

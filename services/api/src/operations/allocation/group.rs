@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::allocation::{Allocation, CANDIDATE_NODES_MAX, GROUP_SIZE_MAX};
 use bessemer_domain::model::ids::AllocationId;
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, allocation};
+use bessemer_wire::allocation;
 use uuid::Uuid;
 
 use super::{bind_to_project, changeable, find, node_id};
@@ -21,7 +22,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::AllocateNodesRequest,
-    ) -> Result<v1::AllocateNodesResponse, ApiError> {
+    ) -> Result<v1::AllocateNodesResponse, RequestError> {
         let (caller, request) = requester.identify("allocate_nodes", request)?;
         let project = requester.who.project();
         let body = |state: &State| {
@@ -48,7 +49,7 @@ impl Api {
                 })
             });
             let name = if request.name.is_empty() { first.to_string() } else { request.name };
-            whole.ok_or_else(|| ApiError::not_found("complete allocation group", &name))
+            whole.ok_or_else(|| RequestError::not_found("complete allocation group", &name))
         })
     }
 
@@ -56,7 +57,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::RenewAllocationsRequest,
-    ) -> Result<v1::RenewAllocationsResponse, ApiError> {
+    ) -> Result<v1::RenewAllocationsResponse, RequestError> {
         let (caller, request) = requester.identify("renew_allocations", request)?;
         let project = requester.who.project();
         let body = |state: &State| {
@@ -75,7 +76,7 @@ impl Api {
         &self,
         caller: Caller,
         request: v1::DeleteAllocationRequest,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let project = caller.project.clone();
         let project = project.as_deref();
         let named = Some(request.allocation).filter(|it| !it.is_empty());
@@ -93,14 +94,14 @@ impl Api {
     pub(super) async fn submit_once(
         &self,
         caller: Caller,
-        body: impl FnOnce(&State) -> Result<CommandBody, ApiError>,
-    ) -> Result<Option<Subject>, ApiError> {
+        body: impl FnOnce(&State) -> Result<CommandBody, RequestError>,
+    ) -> Result<Option<Subject>, RequestError> {
         let look = |state: &State| {
-            (state.first_result(caller.command_id, caller.fingerprint), body(state))
+            (state.first_outcome(caller.command_id, caller.fingerprint), body(state))
         };
         let accepted = match self.look(Freshness::Latest, look).await? {
             (Some(Ok(first)), _) => first,
-            (Some(Err(first)), Err(_)) => return Err(first.into()),
+            (Some(Err(first)), Err(_)) => return Err(first),
             (_, body) => self.submit(caller, body?).await?,
         };
         Ok(accepted.subject)
@@ -117,7 +118,7 @@ fn find_all<'a>(
     state: &'a State,
     references: &[String],
     group: &str,
-) -> Result<Vec<&'a Allocation>, ApiError> {
+) -> Result<Vec<&'a Allocation>, RequestError> {
     if references.is_empty() == group.is_empty() || references.len() > GROUP_SIZE_MAX {
         let reason = format!("or up to {GROUP_SIZE_MAX} allocations must be named, but not both");
         return Err(Invalid::new("group", "", reason).into());
@@ -127,5 +128,5 @@ fn find_all<'a>(
     }
     let mut members = state.allocation_group(group);
     members.retain(|it| project::sees_allocation(project, state, it));
-    if members.is_empty() { Err(ApiError::not_found(GROUP, group)) } else { Ok(members) }
+    if members.is_empty() { Err(RequestError::not_found(GROUP, group)) } else { Ok(members) }
 }

@@ -2,12 +2,13 @@
 
 mod group;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::allocation::{Allocation, CANDIDATE_NODES_MAX};
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::{Cause, CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, Failure, allocation};
+use bessemer_wire::allocation;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
@@ -21,7 +22,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateAllocationRequest,
-    ) -> Result<v1::Allocation, ApiError> {
+    ) -> Result<v1::Allocation, RequestError> {
         let (caller, request) = requester.identify("create_allocation", request)?;
         let created = self.allocate(caller, &request).await?;
         let is_foreign = |state: &State| {
@@ -39,7 +40,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetAllocationRequest,
-    ) -> Result<v1::Allocation, ApiError> {
+    ) -> Result<v1::Allocation, RequestError> {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let look = |state: &State| {
             find(requester.who.project(), state, &request.allocation)
@@ -52,7 +53,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ListAllocationsRequest,
-    ) -> Result<v1::ListAllocationsResponse, ApiError> {
+    ) -> Result<v1::ListAllocationsResponse, RequestError> {
         self.allocation_page(requester.who.project(), request).await
     }
 
@@ -60,7 +61,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdateAllocationRequest,
-    ) -> Result<v1::Allocation, ApiError> {
+    ) -> Result<v1::Allocation, RequestError> {
         let (caller, request) = requester.identify("update_allocation", request)?;
         let (name, extra) = allocation::update_from_proto(&request)?;
         let expected_version = expected(request.version);
@@ -79,7 +80,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeleteAllocationRequest,
-    ) -> Result<v1::DeleteAllocationResponse, ApiError> {
+    ) -> Result<v1::DeleteAllocationResponse, RequestError> {
         let (caller, request) = requester.identify("delete_allocation", request)?;
         if request.group.is_empty() {
             let body = |allocation| CommandBody::DeleteAllocation { allocation };
@@ -96,7 +97,7 @@ impl Api {
         &self,
         caller: Caller,
         request: &v1::CreateAllocationRequest,
-    ) -> Result<AllocationId, ApiError> {
+    ) -> Result<AllocationId, RequestError> {
         let new = AllocationId::new(new_id(&request.id)?);
         if !request.id.is_empty() {
             self.check_continuable(new)?;
@@ -110,13 +111,14 @@ impl Api {
         let freshness = if named || project.is_some() { Freshness::Latest } else { Freshness::Any };
         let body = self.look(freshness, |state| {
             let id = |reference: &str| node_id(project, state, reference);
-            let candidates = candidates.iter().map(|it| id(it)).collect::<Result<_, ApiError>>()?;
+            let candidates =
+                candidates.iter().map(|it| id(it)).collect::<Result<_, RequestError>>()?;
             let mut spec = Box::new(allocation::spec_from_proto(request, candidates)?);
             let node = Some(request.node.as_str()).filter(|node| !node.is_empty());
             let node = node.map(id).transpose()?;
             let terms = bind_to_project(project, state, &mut spec.owner, node)?;
             let body = CommandBody::CreateAllocation { allocation: new, spec, node };
-            Ok::<_, ApiError>(body.with_terms(terms))
+            Ok::<_, RequestError>(body.with_terms(terms))
         });
         let accepted = self.submit(caller, body.await??).await?;
         // A retry returns the allocation that the first attempt created.
@@ -128,7 +130,7 @@ impl Api {
 
     /// Refuses an id that has events, and whose last sequence the state has dropped. Its history
     /// would start again, and then fail verification.
-    fn check_continuable(&self, id: AllocationId) -> Result<(), ApiError> {
+    fn check_continuable(&self, id: AllocationId) -> Result<(), RequestError> {
         let subject = Subject::Allocation(id);
         let events =
             self.ledger.subject_events_after(&subject, 0, 1).map_err(ledger_error::loading)?;
@@ -136,7 +138,7 @@ impl Api {
             return Ok(());
         }
         let reason = "is that of an allocation that ended long ago; omit it, or choose a new one";
-        Err(ApiError::from(Invalid::new("id", &id.to_string(), reason)).because(Cause::IdUsed))
+        Err(RequestError::from(Invalid::new("id", &id.to_string(), reason)).because(Cause::IdUsed))
     }
 
     /// Submits an idempotent command for the referenced allocation. Returns the allocation that
@@ -146,7 +148,7 @@ impl Api {
         caller: Caller,
         reference: &str,
         body: impl FnOnce(AllocationId) -> CommandBody,
-    ) -> Result<Option<AllocationId>, ApiError> {
+    ) -> Result<Option<AllocationId>, RequestError> {
         let project = caller.project.clone();
         let project = project.as_deref();
         let body =
@@ -156,7 +158,7 @@ impl Api {
     }
 
     /// Reads an allocation locally, after this member has applied a command.
-    fn committed_allocation(&self, reference: &str) -> Result<v1::Allocation, ApiError> {
+    fn committed_allocation(&self, reference: &str) -> Result<v1::Allocation, RequestError> {
         self.ledger.look(|state| {
             find(None, state, reference).map(|it| allocation::with_details(state, it))
         })
@@ -166,7 +168,7 @@ impl Api {
         &self,
         project: Option<&str>,
         request: v1::ListAllocationsRequest,
-    ) -> Result<v1::ListAllocationsResponse, ApiError> {
+    ) -> Result<v1::ListAllocationsResponse, RequestError> {
         let size = page::size(request.page_size);
         let after = page::after(&request.page_token)?.map(AllocationId::new);
         if !["", "active", "error"].contains(&request.state.as_str()) {
@@ -193,7 +195,7 @@ impl Api {
     }
 }
 
-fn node_id(project: Option<&str>, state: &State, reference: &str) -> Result<NodeId, ApiError> {
+fn node_id(project: Option<&str>, state: &State, reference: &str) -> Result<NodeId, RequestError> {
     match reference.parse::<NodeReference>()? {
         reference if project.is_none() => reference.id(state),
         reference => Ok(reference.find_for(project, state)?.id),
@@ -205,7 +207,7 @@ fn changeable(
     project: Option<&str>,
     state: &State,
     allocation: &Allocation,
-) -> Result<AllocationId, ApiError> {
+) -> Result<AllocationId, RequestError> {
     let node = allocation.outcome.node().and_then(|id| state.node(id));
     node.map_or(Ok(()), |node| project::check_released(project, state, node))?;
     Ok(allocation.id)
@@ -217,7 +219,7 @@ fn bind_to_project(
     state: &State,
     owner: &mut String,
     backfill: Option<NodeId>,
-) -> Result<Terms, ApiError> {
+) -> Result<Terms, RequestError> {
     let mut terms = Terms::default();
     if let Some(project) = project {
         check_for_project(project, state, owner, backfill)?;
@@ -232,10 +234,14 @@ fn check_for_project(
     state: &State,
     owner: &str,
     backfill: Option<NodeId>,
-) -> Result<(), ApiError> {
+) -> Result<(), RequestError> {
     if !owner.is_empty() && owner != project {
         let details = format!("allocate for `{owner}`; omit `owner`");
-        return Err(Failure::denied_to_project(project, "allocate", &details).into());
+        return Err(RequestError::denied_to_project(
+            project,
+            "allocate",
+            format!("project {project} may not {details}"),
+        ));
     }
     let Some(node) = backfill.and_then(|id| state.node(id)) else { return Ok(()) };
     project::check_released(Some(project), state, node)?;
@@ -247,7 +253,7 @@ pub(crate) fn find<'a>(
     project: Option<&str>,
     state: &'a State,
     reference: &str,
-) -> Result<&'a Allocation, ApiError> {
+) -> Result<&'a Allocation, RequestError> {
     let found = match reference.parse() {
         Ok(id) => state.allocation(id),
         Err(_) if reference.is_empty() => {
@@ -262,5 +268,5 @@ pub(crate) fn find<'a>(
     };
     found
         .filter(|it| project::sees_allocation(project, state, it))
-        .ok_or_else(|| ApiError::not_found("allocation", reference))
+        .ok_or_else(|| RequestError::not_found("allocation", reference))
 }

@@ -1,10 +1,10 @@
 //! Turns a requested deployment into a checked one, and binds it to its content.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, ImageChecksum, Node};
 use bessemer_domain::model::order::{Content, Terms};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 use bessemer_wire::deployment::spec_from_proto;
 
 use super::config_drive;
@@ -57,7 +57,7 @@ impl Api {
         state: &State,
         purpose: Purpose<'_>,
         given: v1::DeploymentSpec,
-    ) -> Result<Checked, ApiError> {
+    ) -> Result<Checked, RequestError> {
         let resolved = Box::pin(self.resolve(requester, purpose, given)).await?;
         let spec = self.check_resolved(state, purpose, &resolved.spec)?;
         let content = resolved.content();
@@ -123,7 +123,7 @@ impl Api {
         spec: &DeploymentSpec,
         pinned: Pinned,
         terms: &mut Terms,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let Some(image) = spec.image.as_ref().filter(|_| pinned != Pinned::None) else {
             return Ok(());
         };

@@ -2,6 +2,7 @@
 //!
 //! The conductor repeats these checks when the work starts, with the image prepared.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::machine::rules::network;
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::ids::PlanId;
@@ -14,7 +15,7 @@ use bessemer_domain::{Details, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_wire::deployment::image_spec_to_proto;
 use bessemer_wire::machine::{image_boot_from_proto, ramdisks_from_proto};
-use bessemer_wire::{ApiError, boot_report, redact};
+use bessemer_wire::{boot_report, redact};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -62,7 +63,7 @@ impl Api {
         node: &Node,
         spec: &DeploymentSpec,
         image: Option<&v1::Image>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.preflight(state, node, spec, image).map_err(|problem| refusal(node, &problem))
     }
 
@@ -139,8 +140,8 @@ pub(crate) fn unless_unidentified(checked: Result<(), Problem>) -> Result<(), Pr
     checked.or_else(|it| if it.reason == Reason::NodeNotIdentifiable { Ok(()) } else { Err(it) })
 }
 
-pub(crate) fn refusal(node: &Node, Problem { reason, message, .. }: &Problem) -> ApiError {
+pub(crate) fn refusal(node: &Node, Problem { reason, message, .. }: &Problem) -> RequestError {
     let predicate = format!("would fail with {}: {}", reason.as_str(), redact::text(message));
     let details = Details::from(*reason).with("node", node.label());
-    ApiError::from(Invalid::new("node", &node.label(), predicate)).because(details)
+    RequestError::from(Invalid::new("node", &node.label(), predicate)).because(details)
 }

@@ -1,5 +1,6 @@
 //! Completes a requested deployment: image names, Glance's metadata, and the site's defaults.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, ImageType,
     Node, glance_image,
@@ -8,7 +9,7 @@ use bessemer_domain::model::order::{Content, ImageRequest};
 use bessemer_domain::model::site::settings;
 use bessemer_domain::{Invalid, Remedy};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, deployment, source_access};
+use bessemer_wire::{deployment, source_access};
 
 use super::config_drive;
 use super::pipeline::Purpose;
@@ -47,7 +48,7 @@ impl Api {
         requester: &Requester,
         purpose: Purpose<'_>,
         mut given: v1::DeploymentSpec,
-    ) -> Result<Resolved, ApiError> {
+    ) -> Result<Resolved, RequestError> {
         let mut warning = None;
         if let Purpose::Deploy(node) | Purpose::Rollout { first: Some(node), .. } = purpose {
             warning = Box::pin(self.detect_container(requester, node, &mut given)).await;
@@ -64,7 +65,7 @@ impl Api {
         &self,
         requester: &Requester,
         mut given: v1::DeploymentSpec,
-    ) -> Result<Resolved, ApiError> {
+    ) -> Result<Resolved, RequestError> {
         let project = requester.who.project();
         // A project may not read the site's images, whose sources can hold credentials.
         let image = match given.image.as_mut().filter(|_| project.is_none()) {
@@ -78,7 +79,10 @@ impl Api {
     }
 
     /// Replaces the name or id of a prepared image by its source and checksum.
-    async fn replace_name(&self, image: &mut v1::ImageSpec) -> Result<Option<v1::Image>, ApiError> {
+    async fn replace_name(
+        &self,
+        image: &mut v1::ImageSpec,
+    ) -> Result<Option<v1::Image>, RequestError> {
         let name = &image.source;
         if !ImageRequest::is_name(name) {
             return Ok(None);
@@ -100,7 +104,7 @@ impl Api {
         } else {
             found?.ok_or_else(|| {
                 let reason = "is neither a URL nor the name or id of a prepared image";
-                ApiError::from(invalid(reason)).with_remedy(Remedy::ChooseImage)
+                RequestError::from(invalid(reason)).with_remedy(Remedy::ChooseImage)
             })?
         };
         if has_details {
@@ -126,7 +130,7 @@ impl Api {
         &self,
         project: Option<&str>,
         mut given: v1::DeploymentSpec,
-    ) -> Result<v1::DeploymentSpec, ApiError> {
+    ) -> Result<v1::DeploymentSpec, RequestError> {
         let Some(image) = given.image.clone() else { return Ok(given) };
         let is_in_glance = glance_image(&image.source).is_some();
         let is_md5 = image.os_hash_algo.eq_ignore_ascii_case("md5")
@@ -206,7 +210,7 @@ impl Api {
         &self,
         project: Option<&str>,
         image: &ImageSpec,
-    ) -> Result<Option<ImageChecksum>, ApiError> {
+    ) -> Result<Option<ImageChecksum>, RequestError> {
         let request = v1::DescribeSourceRequest {
             image: Some(deployment::image_spec_to_proto(image)),
             read_checksum_file: true,

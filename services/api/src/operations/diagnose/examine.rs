@@ -66,11 +66,11 @@ fn nodes(seen: &Observations) -> Vec<Finding> {
 mod tests {
     use std::time::Duration;
 
+    use bessemer_domain::RequestError;
     use bessemer_proto::v1::{
         ClusterStatus, Conductor, ConductorCondition, Member, Metadata, Node, NodeSpec, NodeStatus,
         ProcessVersion, WaitingOn,
     };
-    use bessemer_wire::ApiError;
     use prost_types::Timestamp;
 
     use super::Severity::{Problem, Warning};
@@ -177,9 +177,9 @@ mod tests {
         }
     }
 
-    fn failed(message: &str) -> ApiError {
+    fn failed(message: &str) -> RequestError {
         let message = message.to_owned();
-        bessemer_wire::Failure::Upgrading { message }.into()
+        bessemer_domain::ErrorKind::Upgrading { message }.into()
     }
 
     #[test]

@@ -118,7 +118,7 @@ pub(super) fn members(seen: &Observations) -> Vec<Finding> {
 fn one_member(
     subject: &mut Subject,
     member: &Member,
-    said: &Result<MemberReport, bessemer_wire::ApiError>,
+    said: &Result<MemberReport, bessemer_domain::RequestError>,
     is_host: bool,
 ) {
     let Member { id, address, .. } = member;

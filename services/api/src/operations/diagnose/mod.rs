@@ -21,9 +21,9 @@ use std::time::{Duration, SystemTime};
 
 use bessemer_domain::State;
 use bessemer_domain::model::site::HostState;
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, unusable_keys};
-use bessemer_wire::{ApiError, Failure};
 use futures::future::join_all;
 
 use self::examine::examine;
@@ -39,7 +39,7 @@ impl Api {
         &self,
         requester: &Requester,
         _request: v1::GetDiagnosisRequest,
-    ) -> Result<v1::Diagnosis, ApiError> {
+    ) -> Result<v1::Diagnosis, RequestError> {
         let status = self.ledger.status();
         if let Some(what) =
             super::cluster::waits_for(&status).filter(|_| status.conversion.is_some())
@@ -115,14 +115,14 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetStatusRequest,
-    ) -> Result<v1::ClusterStatus, ApiError> {
+    ) -> Result<v1::ClusterStatus, RequestError> {
         let mut status = self.get_status(requester, request).await?;
         status.sealing_key_digests.extend(self.keys.iter().flat_map(KeyRing::digests));
         let keys = self.keys.clone();
         let state = self.ledger.state();
         // Off the ledger's thread, because it reads every node.
         let trial = tokio::task::spawn_blocking(move || unusable_keys(keys.as_ref(), &state));
-        status.unusable_sealing_keys = trial.await.map_err(|_| Failure::Stopping)?;
+        status.unusable_sealing_keys = trial.await.map_err(|_| ErrorKind::Stopping)?;
         Ok(status)
     }
 
@@ -162,7 +162,7 @@ impl Api {
         digests.map(|digests| digests.len()).ok_or(NoCache { errors })
     }
 
-    async fn nodes_with_problems(&self) -> Result<Vec<v1::Node>, ApiError> {
+    async fn nodes_with_problems(&self) -> Result<Vec<v1::Node>, RequestError> {
         let state = self.ledger.state();
         let mut nodes = Vec::new();
         for node in state.nodes() {

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
+use bessemer_domain::RequestError;
 use bessemer_proto::v1::{ClusterStatus, Conductor, Member, Node, ProcessVersion};
-use bessemer_wire::ApiError;
 
 /// The observations of a cluster.
 pub(super) struct Observations {
@@ -25,7 +25,7 @@ pub(super) struct Observations {
 /// A member and its reported status.
 pub(super) struct ExaminedMember {
     pub(super) member: Member,
-    pub(super) said: Result<MemberReport, ApiError>,
+    pub(super) said: Result<MemberReport, RequestError>,
 }
 
 impl ExaminedMember {
@@ -46,7 +46,7 @@ pub(super) struct MemberReport {
 #[derive(Debug)]
 pub(super) struct NoCache {
     /// The URL and the error of each configured cache.
-    pub(super) errors: Vec<(String, ApiError)>,
+    pub(super) errors: Vec<(String, RequestError)>,
 }
 
 impl fmt::Display for NoCache {

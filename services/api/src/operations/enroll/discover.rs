@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeName;
 use bessemer_domain::model::node::{HardwareType, SystemIdentity};
 use bessemer_domain::model::port::identifies;
 use bessemer_domain::{Cause, Invalid};
 use bessemer_proto::v1;
+use bessemer_wire::json;
 use bessemer_wire::spec::node_name_for;
-use bessemer_wire::{ApiError, json};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -24,7 +25,7 @@ pub(super) struct Candidate {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NotEnrolled {
     #[error(transparent)]
-    Refused(#[from] ApiError),
+    Refused(#[from] RequestError),
     #[error(transparent)]
     Address(#[from] bessemer_hardware::HardwareError),
     #[error("{0}")]
@@ -44,11 +45,11 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ProbeBmcRequest,
-    ) -> Result<v1::ProbeBmcResponse, ApiError> {
+    ) -> Result<v1::ProbeBmcResponse, RequestError> {
         let state = self.state(Freshness::Latest).await?;
         let group = request.conductor_group.to_lowercase();
         let reason = "has no online conductor that can read a Redfish BMC";
-        let invalid = ApiError::from(Invalid::new("conductor_group", &group, reason));
+        let invalid = RequestError::from(Invalid::new("conductor_group", &group, reason));
         let redfish = HardwareType::Redfish.as_str();
         let able: Vec<_> = state.conductors().filter(|it| it.drives(&group, redfish)).collect();
         let mut result =

@@ -5,13 +5,14 @@ mod existing;
 
 use std::collections::{HashMap, HashSet};
 
+use bessemer_domain::RequestError;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{HardwareType, Node, ProvisionState};
 use bessemer_domain::model::port::{LinkKey, MacAddress, PortChange};
 use bessemer_domain::{Command, CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, json, port, spec};
+use bessemer_wire::{json, port, spec};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 
@@ -42,7 +43,7 @@ impl Api {
         &self,
         requester: &Requester,
         mut request: v1::EnrollMachinesRequest,
-    ) -> Result<v1::EnrollMachinesResponse, ApiError> {
+    ) -> Result<v1::EnrollMachinesResponse, RequestError> {
         let entries = std::mem::take(&mut request.machines);
         if request.discover && entries.len() > BMCS_MAX {
             let reason = format!("are more than {BMCS_MAX} BMCs; send several requests");
@@ -241,7 +242,7 @@ impl Batch<'_> {
         Ok(updates)
     }
 
-    fn apply(&mut self, body: CommandBody) -> Result<Command, ApiError> {
+    fn apply(&mut self, body: CommandBody) -> Result<Command, RequestError> {
         let command = self.api.sealed(Caller::once(self.actor.clone()), body)?;
         self.state.apply(&command).0?;
         Ok(command)

@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_domain::{Event, EventRecord, Invalid, State, Subject};
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, Failure, event};
+use bessemer_wire::event;
 
 use crate::operations::reference::NodeReference;
 
@@ -16,7 +17,7 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    pub(crate) fn try_new(wanted: v1::EventFilter, state: &State) -> Result<Self, ApiError> {
+    pub(crate) fn try_new(wanted: v1::EventFilter, state: &State) -> Result<Self, RequestError> {
         wanted.types.iter().try_for_each(|name| check_type(name))?;
         let named = match wanted.subject.as_str() {
             "" => None,
@@ -46,21 +47,21 @@ impl Filter {
     }
 
     /// The stored events that match.
-    pub(crate) fn select(&self, stored: &[StoredEvent]) -> Result<Vec<v1::Event>, ApiError> {
+    pub(crate) fn select(&self, stored: &[StoredEvent]) -> Result<Vec<v1::Event>, RequestError> {
         let mut events = stored.iter().map(message).collect::<Result<Vec<_>, _>>()?;
         events.retain(|event| self.matches(event));
         Ok(events)
     }
 }
 
-pub(crate) fn message(stored: &StoredEvent) -> Result<v1::Event, ApiError> {
+pub(crate) fn message(stored: &StoredEvent) -> Result<v1::Event, RequestError> {
     Ok(event::to_proto(&record(stored)?, stored.record.clone(), stored.hash))
 }
 
-pub(crate) fn record(stored: &StoredEvent) -> Result<EventRecord, ApiError> {
+pub(crate) fn record(stored: &StoredEvent) -> Result<EventRecord, RequestError> {
     EventRecord::decode(&stored.record).map_err(|error| {
         tracing::error!(revision = %stored.revision, %error, "a stored event does not decode");
-        Failure::Stored { what: format!("event {} does not decode", stored.revision) }.into()
+        ErrorKind::Stored { what: format!("event {} does not decode", stored.revision) }.into()
     })
 }
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_domain::{Revision, Subject, Tip};
 use bessemer_ledger::{Ledger, StoredEvent};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, Failure};
 use futures::stream::{BoxStream, try_unfold, unfold};
 use futures::{Stream, StreamExt};
 use tokio::sync::watch;
@@ -24,7 +24,10 @@ const EVENTS_AT_ONCE_MAX: usize = 256;
 type Found = (Vec<StoredEvent>, Revision);
 
 /// All events after a revision.
-pub(super) fn all(ledger: &Ledger, after: Revision) -> BoxStream<'static, Result<Found, ApiError>> {
+pub(super) fn all(
+    ledger: &Ledger,
+    after: Revision,
+) -> BoxStream<'static, Result<Found, RequestError>> {
     let found = ledger.watch(after).map(move |batch| {
         let batch = batch.map_err(ledger_error::watching)?;
         let reached = batch.last().map_or(after, |last| last.revision);
@@ -38,7 +41,7 @@ pub(super) fn of_subject(
     ledger: &Ledger,
     subject: Subject,
     after: Revision,
-) -> Result<BoxStream<'static, Result<Found, ApiError>>, ApiError> {
+) -> Result<BoxStream<'static, Result<Found, RequestError>>, RequestError> {
     let sequence = sequence_at(ledger, &subject, after)?;
     let (ledger, tips) = (ledger.clone(), ledger.applied());
     let follower = Follower { ledger, tips, subject, sequence, after };
@@ -50,7 +53,7 @@ pub(super) fn of_subject(
 }
 
 /// How many events a subject had at a revision.
-fn sequence_at(ledger: &Ledger, subject: &Subject, at: Revision) -> Result<u64, ApiError> {
+fn sequence_at(ledger: &Ledger, subject: &Subject, at: Revision) -> Result<u64, RequestError> {
     let (mut least, mut most) = (0_u64, ledger.look(|state| state.version_of(subject)));
     while least < most {
         let middle = least.midpoint(most);
@@ -76,10 +79,10 @@ struct Follower {
 
 impl Follower {
     /// Waits for the tip to advance. The subject's version shows whether it has new events.
-    async fn next(&mut self) -> Result<Found, ApiError> {
+    async fn next(&mut self) -> Result<Found, RequestError> {
         let after = self.after;
         let moved = self.tips.wait_for(|tip| tip.revision > after).await;
-        moved.map(drop).map_err(|_| Failure::Stopping)?;
+        moved.map(drop).map_err(|_| ErrorKind::Stopping)?;
         let (tip, version) =
             self.ledger.look(|state| (state.tip().revision, state.version_of(&self.subject)));
         let mut events = Vec::new();
@@ -101,8 +104,8 @@ impl Follower {
 
 /// Rate-limits the responses that have no events.
 pub(super) fn throttle_empty(
-    responses: impl Stream<Item = Result<v1::WatchResponse, ApiError>> + Send + 'static,
-) -> impl Stream<Item = Result<v1::WatchResponse, ApiError>> + Send + 'static {
+    responses: impl Stream<Item = Result<v1::WatchResponse, RequestError>> + Send + 'static,
+) -> impl Stream<Item = Result<v1::WatchResponse, RequestError>> + Send + 'static {
     let due = Instant::now() + IDLE_INTERVAL;
     unfold((responses.boxed(), due), |(mut responses, due)| async move {
         let mut held = None;

@@ -1,8 +1,8 @@
 //! Accepts a replaced board.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::RequestError;
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 
 use super::create::ports;
 use super::update::validated_version;
@@ -15,7 +15,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::AcceptMachineRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("accept_machine", request)?;
         let ports = ports(&request.port_addresses)?;
         let state = self.state(Freshness::Latest).await?;

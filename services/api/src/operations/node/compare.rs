@@ -1,11 +1,12 @@
 //! Compares what a client has with a node's stored values, secrets included.
 
 use bessemer_domain::Invalid;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{Deployment, ImageChecksum, JsonMap, Node};
 use bessemer_domain::queries::comparison::{Policy, Request, Verdict, compare};
 use bessemer_proto::v1;
 use bessemer_secrets::{Section, node_values, opened_drive};
-use bessemer_wire::{ApiError, json, mask, user_data};
+use bessemer_wire::{json, mask, user_data};
 
 use super::{Api, Freshness, NodeReference, Requester};
 use crate::operations::deployment::pipeline::Purpose;
@@ -16,7 +17,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::CompareSecretsRequest,
-    ) -> Result<v1::CompareSecretsResponse, ApiError> {
+    ) -> Result<v1::CompareSecretsResponse, RequestError> {
         let state = self.state(Freshness::Latest).await?;
         let node = request.node.parse::<NodeReference>()?.find(&state)?;
         let spec = request.spec.unwrap_or_default();
@@ -41,7 +42,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CompareDeploymentRequest,
-    ) -> Result<v1::DeploymentComparison, ApiError> {
+    ) -> Result<v1::DeploymentComparison, RequestError> {
         let policy = Policy::new(request.reinstall, request.follows_source);
         let mut given =
             request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;

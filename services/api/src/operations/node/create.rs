@@ -1,5 +1,6 @@
 //! Creates a node, with the site's defaults.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{NodeId, PortId};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::port::MacAddress;
@@ -7,7 +8,7 @@ use bessemer_domain::model::site::settings;
 use bessemer_domain::queries::access::check_enrollment;
 use bessemer_domain::{CommandBody, Invalid, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, spec};
+use bessemer_wire::spec;
 use uuid::Uuid;
 
 use super::{mistakes, order};
@@ -23,7 +24,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("create_node", request)?;
         let node = self.create(caller, request).await?;
         let warnings = self.mistakes_of(requester, node, &mistakes::whole_spec());
@@ -33,7 +34,7 @@ impl Api {
     pub(in crate::operations) fn create_command(
         &self,
         mut request: v1::CreateNodeRequest,
-    ) -> Result<(NodeId, CommandBody), ApiError> {
+    ) -> Result<(NodeId, CommandBody), RequestError> {
         if let Some(spec) = &mut request.spec {
             self.fill_in(spec);
             let default: Option<String> = self.setting(settings::DEFAULT_NETWORK_INTERFACE);
@@ -61,7 +62,7 @@ impl Api {
         &self,
         caller: Caller,
         request: v1::CreateNodeRequest,
-    ) -> Result<NodeId, ApiError> {
+    ) -> Result<NodeId, RequestError> {
         self.confirm_site().await?;
         let (node, body) = match &caller.project {
             Some(project) => self.create_own(&caller, project, request).await?,
@@ -81,7 +82,7 @@ impl Api {
         caller: &Caller,
         project: &str,
         mut request: v1::CreateNodeRequest,
-    ) -> Result<(NodeId, CommandBody), ApiError> {
+    ) -> Result<(NodeId, CommandBody), RequestError> {
         let given = request.spec.get_or_insert_default();
         if given.owner.is_empty() {
             project.clone_into(&mut given.owner);
@@ -92,7 +93,7 @@ impl Api {
         let (id, body) = self.create_command(request)?;
         let state = self.state(Freshness::Latest).await?;
         // A retry would find its own node on the BMC.
-        if state.first_result(caller.command_id, caller.fingerprint).is_none()
+        if state.first_outcome(caller.command_id, caller.fingerprint).is_none()
             && let CommandBody::CreateNode { spec: defaults, .. } = plain
             && let CommandBody::CreateNode { name, spec, .. } = body.order()
         {

@@ -1,5 +1,6 @@
 //! The operations that give a node a deployment.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::tenancy::Derivation;
 use bessemer_domain::model::node::{DeploymentSpec, Node, PlanKind, ProvisionState};
@@ -12,7 +13,7 @@ use bessemer_domain::queries::warnings::of_installer_disk;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
-use bessemer_wire::{ApiError, source_request};
+use bessemer_wire::source_request;
 
 use super::order::Target;
 use crate::operations::api::{Api, Freshness};
@@ -51,7 +52,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("adopt_node", request)?;
         let given =
             request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
@@ -93,7 +94,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("deploy_node", request)?;
         self.order(requester, caller, Action::Deploy(request), Terms::default()).await
     }
@@ -102,7 +103,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("provide_and_deploy_node", request)?;
         self.order(requester, caller, Action::ProvideAndDeploy(request), Terms::default()).await
     }
@@ -111,7 +112,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("rebuild_node", request)?;
         self.order(requester, caller, Action::Rebuild(request), Terms::default()).await
     }
@@ -120,7 +121,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::StageImageRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("stage_image", request)?;
         self.order(requester, caller, Action::Stage(request), Terms::default())
             .await
@@ -136,7 +137,7 @@ impl Api {
         mut request: v1::DeployNodeRequest,
         terms: &mut Terms,
         warnings: &mut Vec<String>,
-    ) -> Result<CommandBody, ApiError> {
+    ) -> Result<CommandBody, RequestError> {
         let state = &self.with_open_requests(target.state, target.node.id);
         let node = state.node(target.node.id).unwrap_or(target.node);
         if std::mem::take(&mut terms.node_network_data) {
@@ -165,7 +166,7 @@ impl Api {
         request: v1::DeployNodeRequest,
         terms: &mut Terms,
         warnings: &mut Vec<String>,
-    ) -> Result<CommandBody, ApiError> {
+    ) -> Result<CommandBody, RequestError> {
         let Target { requester, state, node, needs_digest } = target;
         let project = requester.who.project();
         project::check_replacement(project, state, node, false)?;
@@ -256,7 +257,7 @@ impl Api {
         terms: &Terms,
         spec: &DeploymentSpec,
         image: Option<&v1::Image>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let accepted = || {
             let trial = self.with_terms(state, body.clone(), terms.clone()).ok()?;
             let mut after = state.clone();
@@ -358,6 +359,6 @@ fn command(
 }
 
 /// The request has no `deployment` around its fields.
-fn with_request_fields(failure: ApiError) -> ApiError {
+fn with_request_fields(failure: RequestError) -> RequestError {
     failure.map_invalid(|it| it.field = it.field.trim_start_matches("deployment.").to_owned())
 }

@@ -6,12 +6,13 @@ use bessemer_domain::model::node::{BootInterface, Plan, ProvisionState};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::queries::readiness;
-use bessemer_domain::{Cause, CommandBody, Invalid, Reason, Rejection, State};
+use bessemer_domain::{Cause, CommandBody, Invalid, Reason, State};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::v1;
 use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::v1::preview_changes_response::Outcome;
 use bessemer_runtime::deadline;
-use bessemer_wire::{ApiError, port};
+use bessemer_wire::port;
 
 use super::order::{self, Target};
 use super::{Api, Caller, Freshness, Requester};
@@ -28,7 +29,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::PreviewChangesRequest,
-    ) -> Result<v1::PreviewChangesResponse, ApiError> {
+    ) -> Result<v1::PreviewChangesResponse, RequestError> {
         if request.changes.len() > CHANGES_MAX {
             return Err(Invalid::new("changes", "", format!("are more than {CHANGES_MAX}")).into());
         }
@@ -59,7 +60,7 @@ impl Api {
         requester: &Requester,
         state: &mut State,
         request: Request,
-    ) -> Result<Vec<String>, ApiError> {
+    ) -> Result<Vec<String>, RequestError> {
         let body = match request {
             Request::CreateNode(request) => self.create_command(request)?.1,
             Request::UpdateNode(mut request) => {
@@ -108,7 +109,7 @@ impl Api {
         requester: &Requester,
         mut state: State,
         order: v1::NodeOrder,
-    ) -> Result<Option<String>, ApiError> {
+    ) -> Result<Option<String>, RequestError> {
         let (action, terms) = order::parse(requester, &state, order)?;
         let reference = action.header().node;
         let node = Target::find(requester, &state, &reference)?.node;
@@ -134,22 +135,28 @@ impl Api {
     }
 
     /// The caller waits for the node's work, so a rejection for its state counts only for a deletion.
-    fn try_command(&self, state: &mut State, body: CommandBody) -> Result<(), ApiError> {
+    fn try_command(&self, state: &mut State, body: CommandBody) -> Result<(), RequestError> {
         let waits = !matches!(body, CommandBody::DeleteNode { .. });
         let command = self.sealed(Caller::once(String::new()), body)?;
         match state.apply(&command).0 {
             Ok(_) => Ok(()),
-            Err(Rejection::IllegalTransition { .. } | Rejection::Busy { .. }) if waits => Ok(()),
-            Err(rejection) => {
-                Err(state.try_command(&command).err().unwrap_or_else(|| rejection.into()).into())
+            Err(error)
+                if waits
+                    && matches!(
+                        error.kind(),
+                        ErrorKind::IllegalTransition { .. } | ErrorKind::Busy { .. }
+                    ) =>
+            {
+                Ok(())
             }
+            Err(error) => Err(error),
         }
     }
 }
 
 /// An order leaves an unidentifiable node to its conductor, whose BMC may know the machine's UUID.
 /// That does not help a machine that asks for its boot script by MAC address.
-fn check_port(state: &State, node: NodeId) -> Result<(), ApiError> {
+fn check_port(state: &State, node: NodeId) -> Result<(), RequestError> {
     let Some(node) = state.node(node).filter(|it| {
         it.spec.boot_interface() == BootInterface::Ipxe
             && it.plan.as_ref().is_some_and(Plan::uses_agent)

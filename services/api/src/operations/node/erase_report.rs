@@ -1,10 +1,11 @@
 //! Reads a node's erase reports: the last from the state, and earlier ones from the history.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::erasure::ChainedReport;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::{Revision, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, erasure};
+use bessemer_wire::erasure;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -17,7 +18,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetEraseReportRequest,
-    ) -> Result<v1::NodeEraseReport, ApiError> {
+    ) -> Result<v1::NodeEraseReport, RequestError> {
         let project = requester.who.project();
         let state = self.state(Freshness::Latest).await?;
         let id = match request.node.parse()? {
@@ -41,7 +42,7 @@ impl Api {
             revision => format!("{}@{revision}", request.node),
         };
         let mut report = erasure::to_proto(
-            &found.ok_or_else(|| ApiError::not_found("erase report of node", &name))?,
+            &found.ok_or_else(|| RequestError::not_found("erase report of node", &name))?,
         );
         report.node_id = id.to_string();
         report.cluster_id = state.cluster_id().map(|it| it.to_string()).unwrap_or_default();
@@ -56,7 +57,7 @@ impl Api {
         &self,
         node: NodeId,
         revision: u64,
-    ) -> Result<Option<ChainedReport>, ApiError> {
+    ) -> Result<Option<ChainedReport>, RequestError> {
         let stored =
             self.ledger.events_after(Revision(revision - 1), 1).map_err(ledger_error::loading)?;
         let Some(stored) = stored.first().filter(|it| it.revision.0 == revision) else {

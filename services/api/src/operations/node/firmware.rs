@@ -1,9 +1,9 @@
 //! The firmware that a node's BMC last reported. The event has the whole report.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{Firmware, Node};
 use bessemer_domain::{Event, Revision, Subject, Timestamp};
 use bessemer_ledger::StoreError;
-use bessemer_wire::ApiError;
 
 use crate::operations::api::Api;
 use crate::operations::event::filter;
@@ -21,7 +21,10 @@ const EARLY_EVENTS: usize = 256;
 
 impl Api {
     /// The firmware that the node had when it was first managed or inspected.
-    pub(crate) fn initial_firmware_of(&self, node: &Node) -> Result<Option<Firmware>, ApiError> {
+    pub(crate) fn initial_firmware_of(
+        &self,
+        node: &Node,
+    ) -> Result<Option<Firmware>, RequestError> {
         let stored = self
             .ledger
             .subject_events_after(&Subject::Node(node.id), 0, EARLY_EVENTS)
@@ -36,7 +39,7 @@ impl Api {
 
     /// The node's last firmware report. `None` if there is none. If retention has deleted the
     /// event, it has the values that the state keeps.
-    pub(crate) fn firmware_of(&self, node: &Node) -> Result<Option<FirmwareReport>, ApiError> {
+    pub(crate) fn firmware_of(&self, node: &Node) -> Result<Option<FirmwareReport>, RequestError> {
         let Some(revision) = node.firmware else { return Ok(None) };
         let before = Revision(revision.0.saturating_sub(1));
         let stored = match self.ledger.events_after(before, 1) {

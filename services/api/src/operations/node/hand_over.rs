@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::{CommandBody, Invalid};
 use bessemer_proto::{message, v1};
-use bessemer_wire::{ApiError, spec};
+use bessemer_wire::spec;
 
 use super::removed::Holdings;
 use super::{Api, Freshness, NodeReference, Requester};
@@ -18,7 +19,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::HandOverNodesRequest,
-    ) -> Result<v1::HandOverNodesResponse, ApiError> {
+    ) -> Result<v1::HandOverNodesResponse, RequestError> {
         let (caller, request) = requester.identify("hand_over_nodes", request)?;
         let count = request.nodes.len();
         if !(1..=NODES_MAX).contains(&count) {

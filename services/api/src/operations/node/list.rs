@@ -1,6 +1,7 @@
 //! Pages and selections of nodes.
 
 use bessemer_access::Who;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::selector::{NodeKey, Selector};
@@ -9,7 +10,7 @@ use bessemer_domain::queries::selection::Impact;
 use bessemer_domain::{Cause, Invalid, State};
 use bessemer_proto::{message, v1};
 use bessemer_secrets::has_unsealed;
-use bessemer_wire::{ApiError, filter};
+use bessemer_wire::filter;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -20,7 +21,7 @@ impl Api {
         &self,
         request: v1::ListNodesRequest,
         who: &Who,
-    ) -> Result<v1::ListNodesResponse, ApiError> {
+    ) -> Result<v1::ListNodesResponse, RequestError> {
         let size = page::size(request.page_size);
         let after = page::after(&request.page_token)?.map(NodeId::new);
         let filter = Filter::try_new(request.filter.unwrap_or_default())?;
@@ -47,7 +48,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SelectNodesRequest,
-    ) -> Result<v1::SelectNodesResponse, ApiError> {
+    ) -> Result<v1::SelectNodesResponse, RequestError> {
         if request.selector.trim().is_empty() {
             return Err(
                 Invalid::new("selector", "", "is required; ListNodes lists all nodes").into()

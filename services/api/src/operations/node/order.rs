@@ -7,11 +7,12 @@ use bessemer_domain::model::order::{AllocationCondition, Terms};
 use bessemer_domain::queries::kexec::Start;
 use bessemer_domain::queries::preview::preview;
 use bessemer_domain::queries::warnings::{of_allocation, of_order};
-use bessemer_domain::{Cause, CommandBody, Invalid, Refused, State};
+use bessemer_domain::{Cause, CommandBody, Invalid, State};
+use bessemer_domain::{ErrorCode, RequestError};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_runtime::deadline;
-use bessemer_wire::{ApiError, ErrorCode, plan, step};
+use bessemer_wire::{plan, step};
 use uuid::Uuid;
 
 use super::deploy::Intent;
@@ -34,7 +35,7 @@ impl<'a> Target<'a> {
         requester: &'a Requester,
         state: &'a State,
         reference: &str,
-    ) -> Result<Self, ApiError> {
+    ) -> Result<Self, RequestError> {
         let node = reference.parse::<NodeReference>()?.find_for(requester.who.project(), state)?;
         Ok(Self { requester, state, node, needs_digest: false })
     }
@@ -43,7 +44,7 @@ impl<'a> Target<'a> {
         self,
         name: &str,
         has_steps: bool,
-    ) -> Result<Vec<bessemer_domain::model::node::RequestedStep>, ApiError> {
+    ) -> Result<Vec<bessemer_domain::model::node::RequestedStep>, RequestError> {
         template::steps_of_runbook(
             self.state,
             self.requester.who.project(),
@@ -59,7 +60,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeOrder,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("submit_order", request)?;
         let state = self.state(Freshness::Latest).await?;
         let (action, terms) = parse(requester, &state, request)?;
@@ -83,7 +84,7 @@ impl Api {
         caller: Caller,
         action: Action,
         terms: Terms,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let state = self.state(Freshness::Latest).await?;
         let reference = action.header().node;
         let target = Target::find(requester, &state, &reference);
@@ -114,8 +115,8 @@ impl Api {
         caller: Caller,
         reference: String,
         target: Option<Target<'_>>,
-        body: Result<CommandBody, ApiError>,
-    ) -> Result<v1::Node, ApiError> {
+        body: Result<CommandBody, RequestError>,
+    ) -> Result<v1::Node, RequestError> {
         // The name may belong to another node by now.
         let reference = target.map_or(reference, |it| it.node.id.to_string());
         self.order_node(requester, caller, &reference, |_, _| body).await
@@ -128,7 +129,7 @@ impl Api {
         action: Action,
         mut terms: Terms,
         warnings: &mut Vec<String>,
-    ) -> Result<CommandBody, ApiError> {
+    ) -> Result<CommandBody, RequestError> {
         let node = target.node.id;
         if let Some(all) = &terms.expected {
             terms.expected = Some(super::preview::own_facts(target, all)?);
@@ -271,12 +272,12 @@ fn staged(request: v1::StageImageRequest) -> v1::DeployNodeRequest {
 }
 
 /// Refuses at once what the conductor's gate would refuse.
-pub(super) fn check_holder(state: &State, id: NodeId) -> Result<(), ApiError> {
+pub(super) fn check_holder(state: &State, id: NodeId) -> Result<(), RequestError> {
     let Some((node, duplicate)) = state.node(id).zip(state.blocking_duplicate(id)) else {
         return Ok(());
     };
     let reason = format!("is a duplicate: {}", duplicate.message);
-    Err(Refused::of_node(&node.label(), Cause::MachineTaken, reason).into())
+    Err(RequestError::of_node(&node.label(), Cause::MachineTaken, reason))
 }
 
 pub(super) fn power(

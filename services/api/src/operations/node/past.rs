@@ -4,9 +4,9 @@ use bessemer_access::Who;
 use bessemer_domain::migrate::past::{self, Hashed, History, Past};
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::ProvisionState;
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_domain::{Invalid, Reason, Revision, State, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, Failure};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -20,9 +20,9 @@ use crate::operations::reference::NodeReference;
 const BATCH: usize = 1000;
 
 impl History for Api {
-    type Error = ApiError;
+    type Error = RequestError;
 
-    fn after(&self, subject: &Subject, sequence: u64) -> Result<Vec<Hashed>, ApiError> {
+    fn after(&self, subject: &Subject, sequence: u64) -> Result<Vec<Hashed>, RequestError> {
         let page = self.ledger.subject_events_after(subject, sequence, BATCH);
         let page = page.map_err(ledger_error::loading)?;
         page.iter().map(|stored| Ok((filter::record(stored)?, stored.hash))).collect()
@@ -36,7 +36,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetOperationRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let who = &requester.who;
         let state = &self.state(Freshness::Latest).await?;
         let found = operation::find(who.project(), state, &request.operation)?;
@@ -62,7 +62,7 @@ impl Api {
         state: &State,
         node: NodeId,
         operation: &v1::Operation,
-    ) -> Result<Option<v1::Node>, ApiError> {
+    ) -> Result<Option<v1::Node>, RequestError> {
         let revision = Revision(operation.end_revision);
         let Ok(Past { state: past, .. }) = past::of_node(self, state, node, revision)? else {
             return Ok(None);
@@ -91,13 +91,13 @@ impl Api {
         reference: &NodeReference,
         revision: u64,
         who: &Who,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let revision = reached("at_revision", revision, state)?;
         let id = reference.id(state)?;
         let Past { state: past, has_conductors, has_tenures, last_event } =
             past::of_node(self, state, id, revision)?.map_err(|dropped| {
                 let first = self.ledger.dropped().revision.next().0;
-                Failure::EventsDropped { what: dropped.to_string(), first }
+                ErrorKind::EventsDropped { what: dropped.to_string(), first }
             })?;
         let Some(node) = past.node(id) else {
             return Err(self.absent(id, revision, last_event)?);
@@ -132,7 +132,7 @@ impl Api {
         id: NodeId,
         revision: Revision,
         deleted: Option<Revision>,
-    ) -> Result<ApiError, ApiError> {
+    ) -> Result<RequestError, RequestError> {
         let subject = Subject::Node(id);
         let reason = if let Some(deleted) = deleted {
             format!("is after node {id} was deleted, at revision {deleted}")
@@ -142,7 +142,7 @@ impl Api {
                 Some(first) => {
                     format!("is before node {id} was created, at revision {}", first.revision)
                 }
-                None => return Ok(ApiError::not_found("node", &id.to_string())),
+                None => return Ok(RequestError::not_found("node", &id.to_string())),
             }
         };
         Ok(Invalid::new("at_revision", &revision.to_string(), reason).into())

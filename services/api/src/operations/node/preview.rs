@@ -1,5 +1,6 @@
 //! Previews an order.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::machine::rules::identity::{describe_change, describe_unknown};
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{Likeness, PlanKind, likeness};
@@ -12,7 +13,6 @@ use bessemer_domain::queries::warnings::of_login;
 use bessemer_domain::{Cause, CommandBody, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_runtime::deadline;
-use bessemer_wire::ApiError;
 use bessemer_wire::boot_report::{lacks_cloud_init, unread_drive};
 
 use super::order::{Target, parse};
@@ -29,7 +29,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeOrder,
-    ) -> Result<v1::OrderPreview, ApiError> {
+    ) -> Result<v1::OrderPreview, RequestError> {
         deadline::scope(deadline::BRIEF, async {
             let state = self.state(Freshness::Latest).await?;
             let (action, terms) = parse(requester, &state, request)?;
@@ -55,7 +55,7 @@ impl Api {
         requester: &Requester,
         state: &State,
         mut preview: Preview,
-    ) -> Result<v1::OrderPreview, ApiError> {
+    ) -> Result<v1::OrderPreview, RequestError> {
         let target = Target::find(requester, state, &preview.node.id.to_string())?;
         let node = target.node;
         for plan in &preview.plans {
@@ -113,7 +113,7 @@ impl Api {
     async fn confirm_machine(
         &self,
         Target { requester, state, node, .. }: Target<'_>,
-    ) -> Result<Option<String>, ApiError> {
+    ) -> Result<Option<String>, RequestError> {
         let recorded = &node.machine.identity;
         if recorded.uuid.is_none() && recorded.serials.is_empty() {
             return Ok(None);
@@ -138,10 +138,14 @@ impl Api {
 }
 
 /// Selects this node's facts from a comma-separated list.
-pub(super) fn own_facts(Target { node, .. }: Target<'_>, all: &str) -> Result<String, ApiError> {
+pub(super) fn own_facts(
+    Target { node, .. }: Target<'_>,
+    all: &str,
+) -> Result<String, RequestError> {
     let own = all.split(',').map(str::trim).find(|facts| are_facts_of(facts, node.id));
     let reason = || format!("has no preview of node {}; preview it again", node.label());
     own.map(str::to_owned).ok_or_else(|| {
-        ApiError::from(Invalid::new("expected_facts", "", reason())).because(Cause::PreviewOutdated)
+        RequestError::from(Invalid::new("expected_facts", "", reason()))
+            .because(Cause::PreviewOutdated)
     })
 }

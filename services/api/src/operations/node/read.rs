@@ -1,8 +1,9 @@
 //! Reads nodes.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::State;
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, redact};
+use bessemer_wire::redact;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -14,7 +15,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let who = &requester.who;
         let reference: NodeReference = request.node.parse()?;
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
@@ -42,12 +43,12 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetNodeFirmwareRequest,
-    ) -> Result<v1::NodeFirmware, ApiError> {
+    ) -> Result<v1::NodeFirmware, RequestError> {
         let who = &requester.who;
         let reference: NodeReference = request.node.parse()?;
         let state = self.state(Freshness::Latest).await?;
         let node = reference.find_for(who.project(), &state)?;
-        let untold = || ApiError::not_found("record of the firmware of node", &node.label());
+        let untold = || RequestError::not_found("record of the firmware of node", &node.label());
         let told = self.firmware_of(node)?.ok_or_else(untold)?;
         Ok(bessemer_wire::firmware::to_proto(
             told.firmware,
@@ -61,7 +62,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ValidateNodeRequest,
-    ) -> Result<v1::ValidateNodeResponse, ApiError> {
+    ) -> Result<v1::ValidateNodeResponse, RequestError> {
         let who = &requester.who;
         let reference: NodeReference = request.node.parse()?;
         let state = self.state(Freshness::Latest).await?;
@@ -82,7 +83,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ListNodesRequest,
-    ) -> Result<v1::ListNodesResponse, ApiError> {
+    ) -> Result<v1::ListNodesResponse, RequestError> {
         let who = &requester.who;
         self.node_page(request, who).await
     }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{FieldChange, Node, NodeSpec};
 use bessemer_domain::model::order::Terms;
-use bessemer_domain::{CommandBody, Rejection, State};
+use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, spec};
+use bessemer_wire::spec;
 
 use super::removed::Holdings;
 use super::{Api, Freshness, Requester, expected, known, order};
@@ -21,7 +22,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdateNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, mut request) = requester.identify("update_node", request)?;
         self.confirm_site().await?;
         self.fill_in(request.spec.get_or_insert_default());
@@ -73,7 +74,7 @@ impl Api {
         node: NodeId,
         request: &v1::UpdateNodeRequest,
         current: &NodeSpec,
-    ) -> Result<Vec<FieldChange>, ApiError> {
+    ) -> Result<Vec<FieldChange>, RequestError> {
         if names(request, AUTOMATIC_LESSEE) {
             let mut others = request.clone();
             let paths = &mut others.update_mask.get_or_insert_default().paths;
@@ -119,14 +120,15 @@ const fn is_of_driver(change: &FieldChange) -> bool {
 
 /// The expected version for changes that were validated against the current node, so that no other
 /// change can intervene. `version` is the caller's expected version, or 0 for any.
-pub(super) fn validated_version(node: &Node, version: u64) -> Result<u64, Rejection> {
+pub(super) fn validated_version(node: &Node, version: u64) -> Result<u64, RequestError> {
     // A future version could only be reached by an intervening change.
     if version > node.version {
-        return Err(Rejection::VersionConflict {
+        return Err(ErrorKind::VersionConflict {
             node: node.label(),
             expected: version,
             current: node.version,
-        });
+        }
+        .into());
     }
     Ok(expected(version).unwrap_or(node.version))
 }

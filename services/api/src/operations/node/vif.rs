@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::machine::Resources;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::network::{Backend, Vif};
@@ -10,7 +11,6 @@ use bessemer_domain::model::node::Node;
 use bessemer_domain::model::resource::Spec;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 use uuid::Uuid;
 
 use super::order::Target;
@@ -28,7 +28,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::AttachVifRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("attach_vif", request)?;
         let state = self.state(Freshness::Latest).await?;
         let mut reference = request.node.clone();
@@ -49,7 +49,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DetachVifRequest,
-    ) -> Result<v1::Node, ApiError> {
+    ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("detach_vif", request)?;
         let body = |_: &State, node| Ok(CommandBody::DetachVif { node, id: vif_id(&request.vif)? });
         let node = self.mutate(caller, &request.node, Freshness::Any, body).await?;
@@ -61,7 +61,7 @@ impl Api {
         &self,
         Target { requester, state, node, .. }: Target<'_>,
         request: &v1::AttachVifRequest,
-    ) -> Result<CommandBody, ApiError> {
+    ) -> Result<CommandBody, RequestError> {
         if !request.port.is_empty() && !request.portgroup.is_empty() {
             return Err(Invalid::new("portgroup", &request.portgroup, "excludes `port`").into());
         }
@@ -85,7 +85,7 @@ impl Api {
     }
 
     /// Waits for the move that the change has started on a deployed node.
-    async fn until_moved(&self, id: NodeId, vif: &str, change: &str) -> Result<(), ApiError> {
+    async fn until_moved(&self, id: NodeId, vif: &str, change: &str) -> Result<(), RequestError> {
         let is_moving = |state: &State| {
             state.attachment(id).due_move().is_some()
                 && state.node(id).is_some_and(|node| node.maintenance.is_none())
@@ -129,10 +129,10 @@ fn part_of<S: Spec>(
     node: &Node,
     all: &Resources<S>,
     reference: &str,
-) -> Result<Option<S::Id>, ApiError> {
+) -> Result<Option<S::Id>, RequestError> {
     if reference.is_empty() {
         return Ok(None);
     }
     let found = resource::find(all, reference).ok().filter(|it| it.spec.node() == Some(node.id));
-    Ok(Some(found.ok_or_else(|| ApiError::not_found(S::KIND, reference))?.id))
+    Ok(Some(found.ok_or_else(|| RequestError::not_found(S::KIND, reference))?.id))
 }

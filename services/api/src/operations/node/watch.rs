@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_access::Who;
+use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::{Revision, State, Subject};
 use bessemer_ledger::StoreError;
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 use futures::StreamExt;
 use futures::stream::try_unfold;
 use prost::Message;
@@ -57,7 +57,7 @@ impl Api {
         self: &Arc<Self>,
         requester: &Requester,
         request: v1::WatchNodesRequest,
-    ) -> Result<ResponseStream<v1::WatchNodesResponse>, ApiError> {
+    ) -> Result<ResponseStream<v1::WatchNodesResponse>, RequestError> {
         let who = requester.who.clone();
         let filter = Filter::try_new(request.filter.unwrap_or_default())?;
         let state = self.state(Freshness::Latest).await?;
@@ -117,7 +117,7 @@ impl Watcher {
     }
 
     /// Returns when there is an update to send, which is empty for a keepalive.
-    async fn wait(&mut self) -> Result<(), ApiError> {
+    async fn wait(&mut self) -> Result<(), RequestError> {
         let due = Instant::now() + KEEPALIVE;
         let mut tips = self.api.ledger.applied();
         loop {
@@ -136,7 +136,7 @@ impl Watcher {
     }
 
     /// `before` is the state at `self.sent`, if this stream has seen it.
-    async fn plan_update(&mut self, before: Option<&State>) -> Result<(), ApiError> {
+    async fn plan_update(&mut self, before: Option<&State>) -> Result<(), RequestError> {
         let changed = match (self.touched().await?, before) {
             (Some(touched), Some(before)) => Some(self.different(before, touched).await),
             // Without the earlier state, a project would learn the ids of other projects' nodes.
@@ -159,7 +159,7 @@ impl Watcher {
     }
 
     /// The nodes that may have changed since `self.sent`; `None` if that cannot be told.
-    async fn touched(&self) -> Result<Option<BTreeSet<NodeId>>, ApiError> {
+    async fn touched(&self) -> Result<Option<BTreeSet<NodeId>>, RequestError> {
         let tip = self.state.tip().revision;
         let mut after = self.sent;
         if after == Revision(0) || tip.0 - after.0 > EVENTS_MAX {

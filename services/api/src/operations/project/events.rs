@@ -5,10 +5,10 @@ use std::collections::HashMap;
 
 use bessemer_domain::model::ids::NodeId;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::{Event, Revision, State, Subject};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 
 use super::{View, is_lessee, is_seen};
 use crate::operations::event::filter;
@@ -52,7 +52,7 @@ impl ProjectEvents {
         ledger: &Ledger,
         state: &State,
         wanted: Option<&v1::EventFilter>,
-    ) -> Result<Self, ApiError> {
+    ) -> Result<Self, RequestError> {
         if let Some(wanted) = wanted.filter(|_| project.is_some()) {
             if !wanted.node.is_empty() {
                 wanted.node.parse::<NodeReference>()?.find_for(project, state)?;
@@ -69,7 +69,7 @@ impl ProjectEvents {
     }
 
     /// Whether the caller may read the event, by the node's owner and lessee as they are now.
-    pub(crate) fn shows(&mut self, event: &v1::Event) -> Result<bool, ApiError> {
+    pub(crate) fn shows(&mut self, event: &v1::Event) -> Result<bool, RequestError> {
         if self.project.is_none() {
             return Ok(true);
         }
@@ -83,7 +83,7 @@ impl ProjectEvents {
         id: NodeId,
         kind: &str,
         revision: Revision,
-    ) -> Result<bool, ApiError> {
+    ) -> Result<bool, RequestError> {
         let project @ Some(_) = self.project.as_deref() else { return Ok(true) };
         let lease_version = self.ledger.look(|state| {
             let node = state.node(id).filter(|node| is_seen(project, node))?;
@@ -103,7 +103,7 @@ impl ProjectEvents {
         }
     }
 
-    fn lease_start(&mut self, node: NodeId, version: u64) -> Result<u64, ApiError> {
+    fn lease_start(&mut self, node: NodeId, version: u64) -> Result<u64, RequestError> {
         let lease = self.leases.entry(node).or_default();
         while lease.sequence < version {
             let batch =

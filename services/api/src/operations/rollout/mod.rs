@@ -17,11 +17,10 @@ use bessemer_domain::model::selector::{Field, Selector};
 use bessemer_domain::queries::kexec::{FirmwareBoot, Start};
 use bessemer_domain::queries::preview::preview_turn;
 use bessemer_domain::queries::rollout::restarts;
-use bessemer_domain::{
-    Accepted, Cause, CommandBody, Details, Invalid, Refused, Rejection, State, Subject,
-};
+use bessemer_domain::{Accepted, Cause, CommandBody, Details, Invalid, State, Subject};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::{message, v1};
-use bessemer_wire::{ApiError, rollout};
+use bessemer_wire::rollout;
 use uuid::Uuid;
 
 use self::warnings::{allocated, kept_by_rebuilds, mistaken, of_options};
@@ -40,7 +39,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateRolloutRequest,
-    ) -> Result<v1::Rollout, ApiError> {
+    ) -> Result<v1::Rollout, RequestError> {
         let (caller, request) = requester.identify("plan_rollout", request)?;
         self.planned(requester, caller, &request).await
     }
@@ -49,7 +48,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateRolloutRequest,
-    ) -> Result<v1::OrderPreview, ApiError> {
+    ) -> Result<v1::OrderPreview, RequestError> {
         let state = self.state(Freshness::Latest).await?;
         let RolloutRequest { spec, nodes, terms, warning, .. } =
             self.asked(requester, &state, &request).await?;
@@ -70,7 +69,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateRolloutRequest,
-    ) -> Result<v1::Rollout, ApiError> {
+    ) -> Result<v1::Rollout, RequestError> {
         let (caller, request) = requester.identify("create_rollout", request)?;
         let created = self.begin_rollout(requester, caller, &request).await?;
         let mut message = self.committed_rollout(created)?;
@@ -85,7 +84,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetRolloutRequest,
-    ) -> Result<v1::Rollout, ApiError> {
+    ) -> Result<v1::Rollout, RequestError> {
         // Use a snapshot, so that converting thousands of nodes does not block commands.
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let found = find(&state, &request.rollout)?;
@@ -96,7 +95,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ListRolloutsRequest,
-    ) -> Result<v1::ListRolloutsResponse, ApiError> {
+    ) -> Result<v1::ListRolloutsResponse, RequestError> {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let state = self.state(freshness).await?;
         let rollouts = newest_first(&state).into_iter();
@@ -111,7 +110,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SteerRolloutRequest,
-    ) -> Result<v1::Rollout, ApiError> {
+    ) -> Result<v1::Rollout, RequestError> {
         self.steer("pause_rollout", requester, request, RolloutVerb::Pause).await
     }
 
@@ -119,7 +118,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SteerRolloutRequest,
-    ) -> Result<v1::Rollout, ApiError> {
+    ) -> Result<v1::Rollout, RequestError> {
         self.steer("resume_rollout", requester, request, RolloutVerb::Resume).await
     }
 
@@ -127,7 +126,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SteerRolloutRequest,
-    ) -> Result<v1::Rollout, ApiError> {
+    ) -> Result<v1::Rollout, RequestError> {
         self.steer("abort_rollout", requester, request, RolloutVerb::Abort).await
     }
 
@@ -135,7 +134,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ReportHealthRequest,
-    ) -> Result<v1::RolloutNode, ApiError> {
+    ) -> Result<v1::RolloutNode, RequestError> {
         let (caller, request) = requester.identify("report_health", request)?;
         self.reported(caller, &request).await
     }
@@ -156,7 +155,7 @@ impl Api {
         requester: &Requester,
         caller: Caller,
         request: &v1::CreateRolloutRequest,
-    ) -> Result<v1::Rollout, ApiError> {
+    ) -> Result<v1::Rollout, RequestError> {
         let state = self.state(Freshness::Latest).await?;
         let RolloutRequest { spec, nodes, image_bytes, terms, warning } =
             self.asked(requester, &state, request).await?;
@@ -185,7 +184,7 @@ impl Api {
                 message!(v1::TenantRestarts { tenant: tenant.to_owned(), count })
             };
             status.restarts = restarts.into_iter().map(of_tenant).collect();
-            status.refusal = refusal.map(|it| it.rejection.to_string()).unwrap_or_default();
+            status.refusal = refusal.map(|it| it.to_string()).unwrap_or_default();
             status.warnings.extend(terms.first_boot_warning.into_iter().chain(kept));
         }
         Ok(message)
@@ -196,7 +195,7 @@ impl Api {
         requester: &Requester,
         caller: Caller,
         request: &v1::CreateRolloutRequest,
-    ) -> Result<RolloutId, ApiError> {
+    ) -> Result<RolloutId, RequestError> {
         let new = if request.id.is_empty() {
             id_for(caller.command_id)
         } else {
@@ -204,7 +203,7 @@ impl Api {
         };
         let state = self.state(Freshness::Latest).await?;
         // A retry has the first outcome, whatever its names mean by now.
-        let first = self.ledger.look(|it| it.first_result(caller.command_id, caller.fingerprint));
+        let first = self.ledger.look(|it| it.first_outcome(caller.command_id, caller.fingerprint));
         if let Some(Ok(Accepted { subject: Some(Subject::Rollout(first)), .. })) = first {
             return Ok(first);
         }
@@ -227,13 +226,13 @@ impl Api {
         requester: &Requester,
         state: &State,
         request: &v1::CreateRolloutRequest,
-    ) -> Result<RolloutRequest, ApiError> {
+    ) -> Result<RolloutRequest, RequestError> {
         if request.nodes.len() > NODES_MAX {
             let reason = format!("are more than {NODES_MAX}");
             return Err(Invalid::new("nodes", &request.nodes.len().to_string(), reason).into());
         }
         let id = |reference: &String| reference.parse::<NodeReference>()?.id(state);
-        let nodes = request.nodes.iter().map(id).collect::<Result<Vec<_>, ApiError>>()?;
+        let nodes = request.nodes.iter().map(id).collect::<Result<Vec<_>, RequestError>>()?;
         let options = options::from_proto(state, request)?;
         let skip_allocated = ("skip_allocated", "");
         let allocation =
@@ -301,7 +300,7 @@ impl Api {
         spec: &RolloutSpec,
         nodes: &[NodeId],
         image: Option<&v1::Image>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let nodes = nodes.iter().filter_map(|id| state.node(*id));
         let mut checks = nodes.map(|node| self.require_ready(state, node, &spec.deployment, image));
         checks.clone().take(spec.limits.canary as usize).collect::<Result<(), _>>()?;
@@ -317,14 +316,14 @@ impl Api {
         requester: &Requester,
         request: v1::SteerRolloutRequest,
         verb: RolloutVerb,
-    ) -> Result<v1::Rollout, ApiError> {
+    ) -> Result<v1::Rollout, RequestError> {
         let (caller, request) = requester.identify(operation, request)?;
         let look = |state: &State| {
             let found = find(state, &request.rollout)?;
             if verb == RolloutVerb::Resume {
                 options::check_resume(state, found)?;
             }
-            Ok::<_, ApiError>(found.id)
+            Ok::<_, RequestError>(found.id)
         };
         let rollout = self.look(Freshness::Latest, look).await??;
         self.submit(caller, CommandBody::SteerRollout { rollout, verb }).await?;
@@ -335,7 +334,7 @@ impl Api {
         &self,
         caller: Caller,
         request: &v1::ReportHealthRequest,
-    ) -> Result<v1::RolloutNode, ApiError> {
+    ) -> Result<v1::RolloutNode, RequestError> {
         let reference: NodeReference = request.node.parse()?;
         let failure = rollout::failure_from_proto(request)?;
         let look = |state: &State| {
@@ -351,19 +350,19 @@ impl Api {
                     && stages(state, found).any(|it| it.0 == node)
             };
             if caller.project.is_some() && !asks() {
-                return Err(ApiError::not_found("rollout", &request.rollout));
+                return Err(RequestError::not_found("rollout", &request.rollout));
             }
             let rollout = found.id;
             let body = CommandBody::CallBack { rollout, node, failure };
             project::check_change(caller.project.as_deref(), state, node, &body)?;
-            Ok::<_, ApiError>((rollout, node, body))
+            Ok::<_, RequestError>((rollout, node, body))
         };
         let (rollout, node, body) = self.look(Freshness::Latest, look).await??;
         self.submit(caller, body).await?;
         self.committed_turn(rollout, node)
     }
 
-    fn committed_rollout(&self, id: RolloutId) -> Result<v1::Rollout, ApiError> {
+    fn committed_rollout(&self, id: RolloutId) -> Result<v1::Rollout, RequestError> {
         let state = self.ledger.state();
         Ok(rollout::whole_to_proto(&state, &self.with_open_request(find(&state, &id.to_string())?)))
     }
@@ -374,7 +373,7 @@ fn has_network_data(spec: &DeploymentSpec) -> bool {
 }
 
 /// The deploy interface that the nodes have; none when there is no node.
-fn interface_of(state: &State, nodes: &[NodeId]) -> Result<Option<DeployInterface>, ApiError> {
+fn interface_of(state: &State, nodes: &[NodeId]) -> Result<Option<DeployInterface>, RequestError> {
     let known = nodes.iter().filter_map(|id| state.node(*id));
     let found: BTreeMap<_, _> = known
         .map(|node| Ok((node.spec.instance_deploy_interface()?.as_str(), node)))
@@ -400,7 +399,7 @@ pub(crate) fn newest_first(state: &State) -> Vec<&Rollout> {
 }
 
 /// A rollout by its id or that of its command, or the newest one of that name.
-pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Rollout, ApiError> {
+pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Rollout, RequestError> {
     let found = match reference.parse() {
         Ok(id) => {
             state.rollout(id).or_else(|| state.rollout(started_by(state, id.as_uuid().into())?))
@@ -415,7 +414,7 @@ pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Rollout,
             newest_first(state).into_iter().find(is_meant)
         }
     };
-    found.ok_or_else(|| ApiError::not_found("rollout", reference))
+    found.ok_or_else(|| RequestError::not_found("rollout", reference))
 }
 
 /// An id that sorts by time, and whose random bits follow from the command's id.
@@ -436,15 +435,20 @@ fn started_by(state: &State, command: CommandId) -> Option<RolloutId> {
 
 /// Refers a repeated command to the rollout that it has started. `first` is the refusal of a
 /// request that differs from the first one, as it does if a selector now has other matches.
-fn refuse_repeat(state: &State, command: CommandId, first: Option<Refused>) -> Result<(), Refused> {
+fn refuse_repeat(
+    state: &State,
+    command: CommandId,
+    first: Option<RequestError>,
+) -> Result<(), RequestError> {
     let Some(id) = started_by(state, command) else { return first.map_or(Ok(()), Err) };
-    let late = || Rejection::AlreadyExists {
+    let late = || ErrorKind::AlreadyExists {
         field: "command_id".to_owned(),
         value: command.to_string(),
         holder: format!("rollout {id}"),
     };
-    let rejection = first.map_or_else(late, |it| it.rejection);
-    Err(Refused::new(rejection, Details::from(Cause::IdUsed).with("rollout", id.to_string())))
+    Err(first
+        .unwrap_or_else(|| late().into())
+        .because(Details::from(Cause::IdUsed).with("rollout", id.to_string())))
 }
 
 /// Tells the caller at once if the last node of a rollout with `kexec` will not use it.

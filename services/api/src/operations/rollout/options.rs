@@ -2,12 +2,13 @@
 
 use std::time::SystemTime;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::baseline::{Baseline, Drift};
 use bessemer_domain::model::rollout::{KeyLimit, Rollout, RolloutOptions, Standing};
 use bessemer_domain::queries::rollout::edited_runbooks;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, quantity, time};
+use bessemer_wire::{quantity, time};
 
 /// The most differences that a plan names for one node.
 const DIFFERENCES_MAX: usize = 3;
@@ -16,12 +17,13 @@ const DIFFERENCES_MAX: usize = 3;
 pub(super) fn from_proto(
     state: &State,
     request: &v1::CreateRolloutRequest,
-) -> Result<Option<Box<RolloutOptions>>, ApiError> {
+) -> Result<Option<Box<RolloutOptions>>, RequestError> {
     let Some(spec) = &request.spec else { return Ok(None) };
     let mut options =
         RolloutOptions { waits_for_release: spec.wait_for_release, ..RolloutOptions::default() };
     for name in &spec.runbooks {
-        let runbook = state.runbook(name).ok_or_else(|| ApiError::not_found("runbook", name))?;
+        let runbook =
+            state.runbook(name).ok_or_else(|| RequestError::not_found("runbook", name))?;
         options.runbooks.push(runbook.spec.clone());
     }
     for limit in &spec.key_limits {

@@ -1,10 +1,11 @@
 //! Releases and skips single nodes of a rollout.
 
+use bessemer_domain::RequestError;
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::{NodeId, RolloutId};
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, rollout};
+use bessemer_wire::rollout;
 
 use super::find;
 use crate::operations::api::{Api, Freshness};
@@ -16,7 +17,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::RolloutNodeRequest,
-    ) -> Result<v1::RolloutNode, ApiError> {
+    ) -> Result<v1::RolloutNode, RequestError> {
         let (caller, request) = requester.identify("release_rollout_node", request)?;
         if !request.reason.is_empty() {
             let reason = "applies only to a skipped node; omit it";
@@ -31,7 +32,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::RolloutNodeRequest,
-    ) -> Result<v1::RolloutNode, ApiError> {
+    ) -> Result<v1::RolloutNode, RequestError> {
         let (caller, request) = requester.identify("skip_rollout_node", request)?;
         let reason = rollout::skip_reason_from_proto(&request)?;
         let (rollout, node) = self.look(Freshness::Latest, |it| resolve(it, &request)).await??;
@@ -43,11 +44,11 @@ impl Api {
         &self,
         id: RolloutId,
         node: NodeId,
-    ) -> Result<v1::RolloutNode, ApiError> {
+    ) -> Result<v1::RolloutNode, RequestError> {
         let state = self.ledger.state();
         let found = find(&state, &id.to_string())?;
         let stage = stages(&state, found).find(|(its, ..)| *its == node);
-        let stage = stage.ok_or_else(|| ApiError::not_found("node", &node.to_string()))?;
+        let stage = stage.ok_or_else(|| RequestError::not_found("node", &node.to_string()))?;
         Ok(rollout::turn_to_proto(&state, found, stage))
     }
 }
@@ -56,7 +57,7 @@ impl Api {
 fn resolve(
     state: &State,
     request: &v1::RolloutNodeRequest,
-) -> Result<(RolloutId, NodeId), ApiError> {
+) -> Result<(RolloutId, NodeId), RequestError> {
     let node = match request.node.parse()? {
         NodeReference::Id(id) => id,
         name @ NodeReference::Name(_) => name.id(state)?,

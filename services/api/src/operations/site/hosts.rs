@@ -9,9 +9,9 @@ use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::site::{
     Host, HostState, Issuer, Service, Site, SiteCommand, ports, settings,
 };
-use bessemer_domain::{CommandBody, Invalid, Rejection};
+use bessemer_domain::{CommandBody, Invalid};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::{message, v1};
-use bessemer_wire::{ApiError, Failure};
 use futures::future::join_all;
 
 use super::inventory::Inventory;
@@ -27,7 +27,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::ListHostsRequest,
-    ) -> Result<v1::Hosts, ApiError> {
+    ) -> Result<v1::Hosts, RequestError> {
         self.try_catch_up().await;
         Ok(message!(v1::Hosts { hosts: self.hosts().await }))
     }
@@ -53,7 +53,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::IssueJoinTokenRequest,
-    ) -> Result<v1::IssueJoinTokenResponse, ApiError> {
+    ) -> Result<v1::IssueJoinTokenResponse, RequestError> {
         let (caller, request) = requester.identify("issue_join_token", request)?;
         let sha256 = parse_hash("sha256", &request.sha256)?;
         let validity = Duration::from_secs(request.valid_seconds);
@@ -85,7 +85,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::JoinRequest,
-    ) -> Result<v1::SiteView, ApiError> {
+    ) -> Result<v1::SiteView, RequestError> {
         let address = parse_address(&request.address)?;
         let site = self.latest_site().await?;
         let own = SocketAddr::new(address, ports::MEMBER).to_string();
@@ -98,7 +98,7 @@ impl Api {
         let caller = Caller::once(requester.who.actor());
         // Anyone can send a wrong token, and that must not grow the log.
         let trial = CommandBody::ChangeSite { changes: vec![change.clone()] };
-        self.ledger.look(|state| state.try_command(&caller.clone().command(trial)))?;
+        self.ledger.look(|state| state.check(&caller.clone().command(trial)))?;
         if let Some(holder) = holder.filter(|it| !site.hosts.contains_key(&it.id.0)) {
             let reason = format!(
                 "belongs to member {0}; run `bessemer cluster remove {0}` first",
@@ -114,7 +114,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::SyncHostRequest,
-    ) -> Result<v1::SiteView, ApiError> {
+    ) -> Result<v1::SiteView, RequestError> {
         let v1::SyncHostRequest { id, is_upgraded, .. } = request;
         let address = parse_address(&request.address)?;
         let nats = request.can_run_nats.then_some(Service::Nats);
@@ -156,9 +156,9 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::RetireHostRequest,
-    ) -> Result<v1::Host, ApiError> {
+    ) -> Result<v1::Host, RequestError> {
         let id = request.id;
-        let unknown = || ApiError::not_found("host", &id.to_string());
+        let unknown = || RequestError::not_found("host", &id.to_string());
         let state = if request.force { HostState::Leaving } else { HostState::Retiring };
         let mut host = self.latest_site().await?.hosts.get(&id).cloned().ok_or_else(unknown)?;
         // A host that never started has nothing to hand over.
@@ -187,15 +187,14 @@ impl Api {
     }
 
     /// Refuses to strand nodes, as a drain of the host's conductor would.
-    fn check_successors(&self, id: u64) -> Result<(), ApiError> {
+    fn check_successors(&self, id: u64) -> Result<(), RequestError> {
         let changes = vec![SiteCommand::RetireHost { id, state: HostState::Retiring }];
         let conductor = ConductorId::try_new(&Host::name(id))?;
-        let check =
-            |body| self.ledger.look(|state| state.try_command(&self.own_caller().command(body)));
+        let check = |body| self.ledger.look(|state| state.check(&self.own_caller().command(body)));
         // The refusal of the last host is the more useful one.
         check(CommandBody::ChangeSite { changes })?;
         match check(CommandBody::DrainConductor { conductor, force: false }) {
-            Err(it) if matches!(it.rejection, Rejection::NoSuccessor { .. }) => Err(it.into()),
+            Err(it) if matches!(it.kind(), ErrorKind::NoSuccessor { .. }) => Err(it),
             _ => Ok(()),
         }
     }
@@ -234,7 +233,7 @@ impl Api {
         }
     }
 
-    async fn check_quorum_without(&self, id: u64) -> Result<(), ApiError> {
+    async fn check_quorum_without(&self, id: u64) -> Result<(), RequestError> {
         let others = self.members().await.into_iter().filter(|it| it.voter && it.id != id);
         let site = self.site();
         let reboots = |id| site.hosts.get(&id).is_some_and(|it| it.reboot.is_some());
@@ -249,7 +248,7 @@ impl Api {
              reboot; bring that one back, or retire it first",
             down[0]
         );
-        Err(Failure::QuorumAtRisk { up, down, message }.into())
+        Err(ErrorKind::QuorumAtRisk { up, down, message }.into())
     }
 
     pub(super) fn conductor_of(&self, id: u64) -> Option<v1::Conductor> {

@@ -13,9 +13,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::site::{Site, SiteCommand};
 use bessemer_domain::{CommandBody, Invalid};
-use bessemer_wire::ApiError;
 
 pub(crate) use self::tokens::LedgerRules;
 use super::api::{Api, Freshness};
@@ -35,13 +35,13 @@ impl Api {
         self.ledger.look(|state| Arc::clone(state.site()))
     }
 
-    async fn latest_site(&self) -> Result<Arc<Site>, ApiError> {
+    async fn latest_site(&self) -> Result<Arc<Site>, RequestError> {
         self.look(Freshness::Latest, |state| Arc::clone(state.site())).await
     }
 
     /// Makes sure that this member's settings and tokens are recent, before a command depends on
     /// them.
-    pub(crate) async fn confirm_site(&self) -> Result<(), ApiError> {
+    pub(crate) async fn confirm_site(&self) -> Result<(), RequestError> {
         if !self.ledger.is_fresh_within(STALENESS_MAX) {
             self.look(Freshness::Latest, |_| ()).await?;
         }
@@ -69,14 +69,14 @@ impl Api {
         &self,
         caller: Caller,
         change: SiteCommand,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.submit(caller, CommandBody::ChangeSite { changes: vec![change] }).await?;
         self.refresh_access();
         Ok(())
     }
 
     /// Submits this member's observations, if there are any.
-    pub(crate) async fn report_site(&self, changes: Vec<SiteCommand>) -> Result<(), ApiError> {
+    pub(crate) async fn report_site(&self, changes: Vec<SiteCommand>) -> Result<(), RequestError> {
         if !changes.is_empty() {
             self.submit(self.own_caller(), CommandBody::ChangeSite { changes }).await?;
         }

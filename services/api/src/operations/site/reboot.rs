@@ -5,8 +5,8 @@ use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::node::{Node, StepStatus};
 use bessemer_domain::model::site::{Host, HostState, Reboot, Service, SiteCommand, settings};
 use bessemer_domain::{Cause, Invalid, State, Timestamp};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::{message, v1};
-use bessemer_wire::{ApiError, Failure};
 
 use super::FREE_BYTES_MIN;
 use super::hosts::to_proto;
@@ -22,11 +22,11 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::PrepareRebootRequest,
-    ) -> Result<v1::Host, ApiError> {
+    ) -> Result<v1::Host, RequestError> {
         let id = request.id;
         let site = self.latest_site().await?;
         let host =
-            site.hosts.get(&id).ok_or_else(|| ApiError::not_found("host", &id.to_string()))?;
+            site.hosts.get(&id).ok_or_else(|| RequestError::not_found("host", &id.to_string()))?;
         let mut response = to_proto(id, host);
         if request.cancel {
             return self.end_reboot(requester.who.actor(), id, host).await.map(|()| response);
@@ -40,7 +40,7 @@ impl Api {
             let reason =
                 format!("must wait until host {other} has retired, which changes the quorum");
             let invalid = Invalid::new("host", &id.to_string(), reason);
-            return Err(ApiError::from(invalid).because(Cause::OtherHostBusy));
+            return Err(RequestError::from(invalid).because(Cause::OtherHostBusy));
         }
         let members = self.members().await;
         let successor = successor(&members, id)?;
@@ -58,10 +58,10 @@ impl Api {
         Ok(response)
     }
 
-    async fn prepared_reboot(&self, id: u64) -> Result<Reboot, ApiError> {
+    async fn prepared_reboot(&self, id: u64) -> Result<Reboot, RequestError> {
         self.latest_site().await?.hosts.get(&id).and_then(|it| it.reboot).ok_or_else(|| {
             let reason = "is no longer prepared for a reboot: that was cancelled, or has happened";
-            ApiError::from(Invalid::new("host", &id.to_string(), reason))
+            RequestError::from(Invalid::new("host", &id.to_string(), reason))
                 .because(Cause::RebootEnded)
         })
     }
@@ -99,7 +99,7 @@ impl Api {
         self.ledger.look(|state| state.conductor(&name).cloned())
     }
 
-    async fn begin_reboot(&self, requester: &Requester, id: u64) -> Result<(), ApiError> {
+    async fn begin_reboot(&self, requester: &Requester, id: u64) -> Result<(), RequestError> {
         let conductor = self.recorded_conductor(id);
         let new = message!(Reboot {
             since: self.ledger.look(State::now),
@@ -140,7 +140,7 @@ impl Api {
         actor: String,
         id: u64,
         host: &Host,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         if host.reboot.is_none() {
             return Ok(());
         }
@@ -149,7 +149,7 @@ impl Api {
 }
 
 /// A voter that can lead, if the others are a quorum without this member.
-fn successor(members: &[v1::Member], id: u64) -> Result<u64, ApiError> {
+fn successor(members: &[v1::Member], id: u64) -> Result<u64, RequestError> {
     let voters = members.iter().filter(|it| it.voter);
     let needed = voters.clone().count() / 2 + 1;
     let is_ready = |it: &&v1::Member| it.up == Some(true) && it.lag.is_some_and(|it| it <= LAG_MAX);
@@ -166,7 +166,7 @@ fn successor(members: &[v1::Member], id: u64) -> Result<u64, ApiError> {
              loses no data, and needs no preparation"
         ),
     };
-    Err(Failure::QuorumAtRisk { up, down, message }.into())
+    Err(ErrorKind::QuorumAtRisk { up, down, message }.into())
 }
 
 /// A boot that another conductor has taken over still uses the URLs of the first.

@@ -11,8 +11,8 @@ use bessemer_domain::Invalid;
 use bessemer_domain::model::site::{
     Credential, Host, HostState, Phase, Rotation, Site, SiteCommand,
 };
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::{message, v1};
-use bessemer_wire::{ApiError, Failure};
 
 use super::hosts::no_hosts;
 use crate::operations::api::Api;
@@ -37,7 +37,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::RotateCredentialRequest,
-    ) -> Result<v1::RotateCredentialResponse, ApiError> {
+    ) -> Result<v1::RotateCredentialResponse, RequestError> {
         let (caller, request) = requester.identify("rotate_credential", request)?;
         let credential = Credential::named(&request.credential)
             .filter(|it| it.setting().is_none())
@@ -62,7 +62,7 @@ impl Api {
         caller: &Caller,
         credential: Credential,
         value: String,
-    ) -> Result<v1::RotateCredentialResponse, ApiError> {
+    ) -> Result<v1::RotateCredentialResponse, RequestError> {
         let mut id = format!("k{:012x}", caller.command_id.as_uuid().as_u128() % (1 << 48));
         // One command can set several secrets, and hosts tell rotations apart by their ids.
         if credential > Credential::NatsLogin {
@@ -101,7 +101,7 @@ impl Api {
             }
             if started.elapsed() > TIMEOUT {
                 let reason = waits_for.as_deref().unwrap_or("the leader");
-                return Err(Failure::ChangeUnfinished {
+                return Err(ErrorKind::ChangeUnfinished {
                     message: format!("the rotation continues, and waits for {reason}"),
                 }
                 .into());
@@ -210,7 +210,7 @@ impl Api {
         &self,
         credential: Credential,
         rotation: &Rotation,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let phase = match rotation.phase {
             Phase::Staged => Phase::Active,
             Phase::Active => Phase::Complete,

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use bessemer_domain::RequestError;
 use bessemer_domain::model::node::ImageDownloadSource;
 use bessemer_domain::model::site::settings::{self, Definition, Key};
 use bessemer_domain::model::site::{Site, SiteCommand, Source};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::{message, v1};
-use bessemer_wire::ApiError;
 use futures::future::try_join_all;
 
 use super::outside;
@@ -38,7 +38,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::GetSiteSettingsRequest,
-    ) -> Result<v1::SiteSettings, ApiError> {
+    ) -> Result<v1::SiteSettings, RequestError> {
         Ok(self.settings_message(&self.state(Freshness::Latest).await?))
     }
 
@@ -46,7 +46,7 @@ impl Api {
         &self,
         requester: &Requester,
         mut request: v1::UpdateSiteSettingsRequest,
-    ) -> Result<v1::SiteSettings, ApiError> {
+    ) -> Result<v1::SiteSettings, RequestError> {
         let mut secrets = outside::take_secrets(&mut request);
         let (caller, request) = requester.identify("update_site_settings", request)?;
         let values = parse(request)?;

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use bessemer_access::{Identity, InvalidIdentity, RuleSource, SiteRules, TokenEntry};
 use bessemer_domain::model::site::{Grant, JoinToken, Site, SiteCommand, Token};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_domain::{Invalid, Timestamp};
 use bessemer_proto::{message, v1};
-use bessemer_wire::{ApiError, Failure, time};
+use bessemer_wire::time;
 use futures::future::BoxFuture;
 
 use super::parse_hash;
@@ -20,7 +21,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::IssueTokenRequest,
-    ) -> Result<v1::AccessTokens, ApiError> {
+    ) -> Result<v1::AccessTokens, RequestError> {
         let (caller, request) = requester.identify("issue_token", request)?;
         if !self.transport.is_secure() {
             return Err(
@@ -52,7 +53,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::ListTokensRequest,
-    ) -> Result<v1::AccessTokens, ApiError> {
+    ) -> Result<v1::AccessTokens, RequestError> {
         let site = self.latest_site().await?;
         let mut tokens = list(&site.tokens);
         tokens.join_tokens.extend(site.join_tokens.iter().map(|it| join_to_proto(&site, it)));
@@ -63,7 +64,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::RevokeTokenRequest,
-    ) -> Result<v1::AccessTokens, ApiError> {
+    ) -> Result<v1::AccessTokens, RequestError> {
         let (caller, mut request) = requester.identify("revoke_token", request)?;
         // A token that is given by mistake must not enter the log.
         let hash = bessemer_access::token_hash(&request.token);
@@ -84,7 +85,7 @@ impl Api {
             } else {
                 &request.token
             };
-            return Err(ApiError::not_found("token", shown));
+            return Err(RequestError::not_found("token", shown));
         }
         self.change_site(caller, SiteCommand::RevokeToken { token: request.token.clone() }).await?;
         Ok(list(self.site().find_tokens(&request.token)))
@@ -93,7 +94,7 @@ impl Api {
     /// The tokens in this member's token file, by hash.
     pub(crate) fn file_tokens(&self) -> BTreeMap<String, Grant> {
         let grant = |TokenEntry { identity, expires_unix_seconds, .. }| {
-            let (role, name) = identity.role_and_name();
+            let (role, name) = (identity.role.as_str(), identity.name.as_str());
             message!(Grant {
                 name: name.to_owned(),
                 role: role.to_owned(),
@@ -142,12 +143,10 @@ impl LedgerRules {
 }
 
 impl RuleSource for LedgerRules {
-    fn refresh(&self) -> BoxFuture<'_, Result<(), Failure>> {
+    fn refresh(&self) -> BoxFuture<'_, Result<(), RequestError>> {
         Box::pin(async {
-            let api = self.api.upgrade().ok_or(Failure::Stopping)?;
-            api.confirm_site()
-                .await
-                .map_err(|it| it.failure().cloned().unwrap_or(Failure::NoLeader))?;
+            let api = self.api.upgrade().ok_or(ErrorKind::Stopping)?;
+            api.confirm_site().await?;
             let mut applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
             let site = api.site();
             if !Arc::ptr_eq(&applied, &site) {

@@ -12,8 +12,8 @@ use axum::http::StatusCode;
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::response::{IntoResponse, Response};
 use bessemer_access::{Guard, Identity, Refusal, Who};
+use bessemer_domain::{ErrorCode, RequestError};
 use bessemer_runtime::tls::Peer;
-use bessemer_wire::{ErrorCode, Failure};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -119,7 +119,7 @@ impl Keystone {
                 Refusal::Denied { who, what, needed: needed.to_owned() }
             }
             Ok(Err(why)) => {
-                guard.attempt(&what, Some(peer.address)).map_err(Failure::from)?;
+                guard.attempt(&what, Some(peer.address)).map_err(RequestError::from)?;
                 Refusal::Unauthenticated { what, why: why.to_string() }
             }
             Err(unanswered) => {
@@ -133,7 +133,7 @@ impl Keystone {
             }
         };
         guard.note(&refusal);
-        Err(Failure::from(refusal).into())
+        Err(RequestError::from(refusal).into())
     }
 
     /// Validates the tokens. As in keystonemiddleware, a service token must have a service role,

@@ -73,7 +73,10 @@ impl Mapping {
     /// If the configuration names an unknown role.
     pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, SetupError> {
         let role = |(theirs, ours): (&String, &String)| {
-            let role = ours.parse::<Role>().ok().filter(|role| role.is_of_a_person());
+            let role = ours
+                .parse::<Role>()
+                .ok()
+                .filter(|role| role.is_of_a_person() && *role != Role::Auditor);
             let wrong = || SetupError::Role { theirs: theirs.to_string(), ours: ours.to_string() };
             Ok((theirs.clone(), role.ok_or_else(wrong)?))
         };

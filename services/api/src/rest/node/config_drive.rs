@@ -29,7 +29,9 @@ pub(super) async fn take(
     };
     // It may be tens of megabytes.
     let taken = tokio::task::spawn_blocking(move || volume(volume_bytes)).await;
-    Ok(Some(taken.map_err(|_| bessemer_wire::Failure::Stopping)??))
+    Ok(Some(taken.map_err(|_| {
+        bessemer_domain::RequestError::from(bessemer_domain::ErrorKind::Stopping)
+    })??))
 }
 
 /// Prevents server-side request forgery. Errors omit the URL, whose query may be a secret.

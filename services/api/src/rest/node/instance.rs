@@ -2,10 +2,10 @@
 //! with that id.
 
 use axum::http::StatusCode;
+use bessemer_domain::ErrorCode;
 use bessemer_domain::model::ids::{AllocationId, NodeId};
 use bessemer_domain::{Cause, CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, ErrorCode};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -86,7 +86,7 @@ impl Association {
             },
             Self::End(held) => CommandBody::DeleteAllocation { allocation: held.parse()? },
         });
-        Ok(state.try_command(&command).map_err(ApiError::from)?)
+        Ok(state.check(&command)?)
     }
 
     /// Creates or deletes the allocation.

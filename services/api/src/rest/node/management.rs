@@ -40,7 +40,7 @@ async fn management(
     let node = reference(node)?;
     let look = |state: &State| {
         let seen = view(asked.project(), state, node.find(state)?);
-        Ok::<_, bessemer_wire::ApiError>(
+        Ok::<_, bessemer_domain::RequestError>(
             bessemer_secrets::shown_node(rest.api.keys.as_ref(), &seen).management.clone(),
         )
     };

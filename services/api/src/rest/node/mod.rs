@@ -29,11 +29,11 @@ use axum::extract::{Path, Query as Pairs};
 use axum::http::header::{ETAG, LOCATION, WARNING};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use bessemer_domain::ErrorCode;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{HardwareType, Node};
 use bessemer_domain::{CommandBody, State, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::ErrorCode;
 use prost_types::FieldMask;
 use serde_json::{Value, json};
 

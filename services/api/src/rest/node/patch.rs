@@ -4,9 +4,9 @@
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{JsonMap, Node};
-use bessemer_domain::{CommandBody, Rejection, State};
+use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::v1;
-use bessemer_wire::ApiError;
 use bessemer_wire::mask::MASK;
 use prost_types::FieldMask;
 use serde_json::{Map, Value, json};
@@ -91,8 +91,8 @@ impl Change {
         // Allocation commands do not check the node's version.
         if let Some(node) = state.node(id).filter(|node| ![0, node.version].contains(&expected)) {
             let (node, current) = (node.label(), node.version);
-            let conflict = Rejection::VersionConflict { node, expected, current };
-            return Err(ApiError::from(conflict).into());
+            let conflict = ErrorKind::VersionConflict { node, expected, current };
+            return Err(RequestError::from(conflict).into());
         }
         if self.is_freed() { Ok(()) } else { association.precheck(state, asked, body, id) }
     }

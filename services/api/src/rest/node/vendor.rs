@@ -3,8 +3,8 @@
 use axum::extract::{Path, Query as Pairs};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use bessemer_domain::RequestError;
 use bessemer_proto::{message, v1};
-use bessemer_wire::ApiError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -89,7 +89,7 @@ async fn accept_machine(
         let state = rest.api.state(Freshness::Latest).await?;
         let node = reference(&node)?.find_for(asked.project(), &state)?;
         let reason = "that requires access to all nodes";
-        return Err(ApiError::from(project::denied(
+        return Err(RequestError::from(project::denied(
             asked.project(),
             "accept a machine for",
             node,

@@ -11,12 +11,13 @@ use bessemer_access::ClusterChannel as Channel;
 use bessemer_domain::Invalid;
 use bessemer_domain::model::site::Site;
 use bessemer_domain::process::rendezvous::preference;
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;
 use bessemer_runtime::deadline;
 use bessemer_runtime::text::legacy;
-use bessemer_wire::{ApiError, Failure, time};
+use bessemer_wire::{from_status, time, to_status};
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
@@ -55,7 +56,7 @@ pub(crate) struct ImageCaches {
 #[derive(Debug)]
 pub(crate) struct CacheContents {
     pub(crate) url: String,
-    pub(crate) images: Result<Vec<v1::Image>, ApiError>,
+    pub(crate) images: Result<Vec<v1::Image>, RequestError>,
 }
 
 /// The result of calling every cache.
@@ -64,7 +65,7 @@ pub(crate) struct Responses<T> {
     pub(crate) refusals: Vec<Status>,
     /// The URLs of the caches that could not be reached.
     pub(crate) unreachable: BTreeSet<String>,
-    no_cache: ApiError,
+    no_cache: RequestError,
 }
 
 impl<T> Responses<T> {
@@ -74,7 +75,7 @@ impl<T> Responses<T> {
             return Ok(self.values);
         }
         let refusal = self.refusals.into_iter().min_by_key(|it| it.code() == Code::NotFound);
-        Err(refusal.unwrap_or_else(|| self.no_cache.into()))
+        Err(refusal.unwrap_or_else(|| to_status(self.no_cache)))
     }
 
     /// As [`Self::any`], but fails if a cache refused for any other reason than a missing image.
@@ -127,7 +128,7 @@ impl ImageCaches {
                 service(channel).list_images(v1::ListImagesRequest {}).await
             });
             let images = within(LIST_TIMEOUT, list).await.map(|list| self.labeled(list.images));
-            CacheContents { url: cache.url.clone(), images: images.map_err(ApiError::from) }
+            CacheContents { url: cache.url.clone(), images: images.map_err(from_status) }
         }))
         .await
     }
@@ -136,7 +137,7 @@ impl ImageCaches {
     pub(crate) async fn describe(
         &self,
         request: &v1::DescribeSourceRequest,
-    ) -> Result<v1::DescribeSourceResponse, ApiError> {
+    ) -> Result<v1::DescribeSourceResponse, RequestError> {
         let image = request.image.clone().unwrap_or_default();
         // A local file is slow only because it is large, and another host may have another file.
         let delay =
@@ -155,7 +156,7 @@ impl ImageCaches {
                 Some((_, Ok(response))) => return Ok(response),
                 Some((_, Err(it))) if is_invalid(&it) => return Err(refusal(&it, &image).into()),
                 Some((_, Err(it))) if it.code() == Code::Unavailable && !is_unreachable(&it) => {
-                    of_source.get_or_insert_with(|| it.into());
+                    of_source.get_or_insert_with(|| from_status(it));
                 }
                 Some((cache, Err(it))) => of_cache = self.silent(cache, &it),
             }
@@ -197,7 +198,7 @@ impl ImageCaches {
         if found.values.is_empty() && !down.is_empty() && may_exist {
             let last =
                 Status::unavailable(format!("only {down} can have `{reference}`, and it is down"));
-            return Err(self.no_cache(Some(&last)).into());
+            return Err(to_status(self.no_cache(Some(&last))));
         }
         let mut image = last_named(found.any()?).unwrap_or_default();
         self.apply_pin(&mut image);
@@ -213,7 +214,7 @@ impl ImageCaches {
     }
 
     /// [`Self::get`] for a deployment.
-    pub(crate) async fn find(&self, name: &str) -> Result<Option<v1::Image>, ApiError> {
+    pub(crate) async fn find(&self, name: &str) -> Result<Option<v1::Image>, RequestError> {
         match self.get(name).await {
             Ok(image) => Ok(Some(image)),
             Err(status) if status.code() == Code::NotFound || self.all.is_empty() => Ok(None),
@@ -221,17 +222,17 @@ impl ImageCaches {
                 let reason = format!("is refused by the image cache: {}", status.message());
                 Err(Invalid::new("deployment.image.source", name, reason).into())
             }
-            Err(status) if status.code() == Code::Unavailable => Err(status.into()),
+            Err(status) if status.code() == Code::Unavailable => Err(from_status(status)),
             Err(_) => Err(self
                 .no_cache(Some(&Status::unavailable(format!("no cache that is up has `{name}`"))))),
         }
     }
 
-    pub(crate) async fn list(&self) -> Result<Vec<v1::Image>, ApiError> {
+    pub(crate) async fn list(&self) -> Result<Vec<v1::Image>, RequestError> {
         let lists = self.call_all(v1::ListImagesRequest {}, |channel, request| async move {
             service(channel).list_images(request).await
         });
-        let mut images = self.labeled(merged(lists.await.all()?));
+        let mut images = self.labeled(merged(lists.await.all().map_err(from_status)?));
         images.iter_mut().for_each(|image| self.drop_former_name(image));
         Ok(images)
     }
@@ -239,14 +240,16 @@ impl ImageCaches {
     pub(crate) async fn verify(
         &self,
         reference: &str,
-    ) -> Result<Relayed<v1::VerifyImageResponse>, ApiError> {
-        let request = v1::VerifyImageRequest { image: self.get(reference).await?.manifest_digest };
+    ) -> Result<Relayed<v1::VerifyImageResponse>, RequestError> {
+        let request = v1::VerifyImageRequest {
+            image: self.get(reference).await.map_err(from_status)?.manifest_digest,
+        };
         let streams = self.call_all(request, |channel, request| async move {
             service(channel).verify_image(request).await
         });
-        Ok(futures::stream::iter(streams.await.all()?)
+        Ok(futures::stream::iter(streams.await.all().map_err(from_status)?)
             .flatten_unordered(None)
-            .map_err(ApiError::from)
+            .map_err(from_status)
             .boxed())
     }
 
@@ -272,12 +275,12 @@ impl ImageCaches {
         preference(source, &urls).into_iter().map(|index| &self.all[index]).collect()
     }
 
-    fn no_cache(&self, last: Option<&Status>) -> ApiError {
+    fn no_cache(&self, last: Option<&Status>) -> RequestError {
         let last = last.map_or("none is configured", Status::message).to_owned();
-        Failure::NoImageCache { configured: self.all.len(), last }.into()
+        ErrorKind::NoImageCache { configured: self.all.len(), last }.into()
     }
 
-    fn silent(&self, cache: &Cache, status: &Status) -> ApiError {
+    fn silent(&self, cache: &Cache, status: &Status) -> RequestError {
         self.no_cache(Some(&Status::unavailable(format!("{}: {}", cache.url, status.message()))))
     }
 

@@ -7,6 +7,7 @@ use bessemer_domain::model::site::ports;
 use bessemer_proto::v1::image_upload_service_client::ImageUploadServiceClient;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_proto::{message, v1};
+use bessemer_wire::to_status;
 use futures::future::join_all;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
@@ -63,7 +64,8 @@ impl ImageCaches {
                 result => return result,
             }
         }
-        Err(refusal.unwrap_or_else(|| unreachable.unwrap_or_else(|| self.no_cache(None)).into()))
+        Err(refusal
+            .unwrap_or_else(|| to_status(unreachable.unwrap_or_else(|| self.no_cache(None)))))
     }
 
     /// Has every cache copy or prepare the image.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayService;
 use bessemer_proto::v1::{RelayHeartbeatRequest, RelayInventoryRequest, RelayResponse};
-use bessemer_wire::Failure;
+use bessemer_wire::to_status;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status};
 
@@ -49,11 +49,11 @@ impl PythonAgentRelayService for PythonAgents {
         request: Request<RelayHeartbeatRequest>,
     ) -> Result<Response<RelayResponse>, Status> {
         let heartbeat = request.into_inner();
-        let node: NodeId = heartbeat.node_id.parse().map_err(Failure::Invalid)?;
+        let node: NodeId = heartbeat.node_id.parse().map_err(to_status)?;
         let mut by_node = self.by_node.lock().unwrap_or_else(PoisonError::into_inner);
         by_node.retain(|_, (_, task)| !task.is_finished());
         if by_node.get(&node).is_none_or(|(last, _)| *last != heartbeat) {
-            let commands = Commands::new(&heartbeat).map_err(Failure::Invalid)?;
+            let commands = Commands::new(&heartbeat).map_err(to_status)?;
             let task =
                 session::run(Arc::clone(&self.host), node, heartbeat.agent_token.clone(), commands);
             // This stops the adapter of an agent from an earlier boot.
@@ -67,7 +67,7 @@ impl PythonAgentRelayService for PythonAgents {
         request: Request<RelayInventoryRequest>,
     ) -> Result<Response<RelayResponse>, Status> {
         let RelayInventoryRequest { node_id, agent_token, inventory } = request.into_inner();
-        let node: NodeId = node_id.parse().map_err(Failure::Invalid)?;
+        let node: NodeId = node_id.parse().map_err(to_status)?;
         let report = session::report_inventory(
             Arc::clone(&self.host),
             node,

@@ -14,13 +14,14 @@ use std::time::{Duration, Instant};
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::{ErrorKind, RequestError};
 use bessemer_hardware::SerialConsole;
 use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleService;
 use bessemer_proto::v1::console_request::Request as ConsoleInput;
 use bessemer_proto::v1::console_response::Response as ConsoleMessage;
 use bessemer_proto::v1::{ConsoleOpened, ConsoleRequest, ConsoleResponse, OpenConsole};
 use bessemer_runtime::chain;
-use bessemer_wire::{Failure, console};
+use bessemer_wire::{console, to_status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, split};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
@@ -125,13 +126,13 @@ impl Consoles {
             Ok(successor) => {
                 let reason = self.hold(node, &open, successor, requests, &outbox).await;
                 self.holders.send_modify(|holders| drop(holders.remove(&node)));
-                reason.map(|reason| Failure::ConsoleClosed { node: open.node, reason })
+                reason.map(|reason| ErrorKind::ConsoleClosed { node: open.node, reason }.into())
             }
             Err(failure) => Some(failure),
         };
         if let Some(failure) = failure {
             // The client may have disconnected.
-            outbox.send(Err(failure.into())).await.ok();
+            outbox.send(Err(to_status(failure))).await.ok();
         }
     }
 
@@ -140,7 +141,7 @@ impl Consoles {
         &self,
         node: NodeId,
         open: &OpenConsole,
-    ) -> Result<mpsc::Receiver<String>, Failure> {
+    ) -> Result<mpsc::Receiver<String>, RequestError> {
         let mut holders = self.holders.subscribe();
         loop {
             let (successor, next) = mpsc::channel(1);
@@ -161,8 +162,9 @@ impl Consoles {
                 return Ok(next);
             };
             if !open.take_over && !is_recorder {
-                let (node, held_for) = (open.node.clone(), since.elapsed());
-                return Err(Failure::ConsoleInUse { node, holder, held_for });
+                let (node, held_for) =
+                    (open.node.clone(), bessemer_wire::quantity::duration(since.elapsed()));
+                return Err(ErrorKind::ConsoleInUse { node, holder, held_for }.into());
             }
             // Another takeover may already have notified the holder.
             successor.try_send(open.actor.clone()).ok();
@@ -291,15 +293,17 @@ impl ConductorConsoleService for Consoles {
         request: Request<Streaming<ConsoleRequest>>,
     ) -> Result<Response<Self::OpenConsoleStream>, Status> {
         let mut requests = request.into_inner();
-        let mut open = console::opening(requests.message().await?).map_err(Failure::from)?;
-        let node: NodeId = open.node.parse().map_err(Failure::Invalid)?;
+        let mut open = console::opening(requests.message().await?).map_err(to_status)?;
+        let node: NodeId = open.node.parse().map_err(to_status)?;
         let known = self.gate.cluster.replica.until(|state| {
             state.node(node).filter(|_| self.has(state, node)).map(|node| node.label())
         });
         match timeout(ADMISSION_LIMIT, known).await {
             // Use the node's display name in messages.
             Ok(label) if self.gate.cluster.has_lease() => open.node = label,
-            Ok(_) | Err(_) => return Err(Failure::NoConductorOnline { node: open.node }.into()),
+            Ok(_) | Err(_) => {
+                return Err(to_status(ErrorKind::NoConductorOnline { node: open.node }));
+            }
         }
         let (outbox, responses) = mpsc::channel(OUTBOX_MESSAGES);
         self.running.spawn(self.clone().serve(node, open, requests, outbox));

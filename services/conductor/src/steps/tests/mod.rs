@@ -73,9 +73,9 @@ table! {
     service_without_agent: Plan::Service => [Reboot(_), PowerOff(_), PowerOn(_), Wait(_)];
     abort_service: Plan::AbortService => [TearDownRescue, BootInstance];
     abort_service_of_untouched_system: Plan::AbortService => [PowerOn(_)];
-    deploy_on_tenant_network: Plan::Deploy => [PowerOff(_)];
-    rescue_on_tenant_network: Plan::Rescue => [PowerOff(_)];
-    undeploy_from_tenant_network: Plan::Undeploy => [PowerOff(_)];
+    deploy_on_tenant_network: Plan::Deploy => [MoveNetwork(_)];
+    rescue_on_tenant_network: Plan::Rescue => [MoveNetwork(_)];
+    undeploy_from_tenant_network: Plan::Undeploy => [MoveNetwork(_)];
     software_raid: Plan::ManualClean => [DeleteRaid, CreateRaid];
     staged_volumes: Plan::ManualClean => [DeleteVolumes, CreateVolumes];
     deleted_root_volume: Plan::ManualClean => [DeleteVolumes];

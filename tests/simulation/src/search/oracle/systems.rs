@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{CommandId, NodeId};
 use bessemer_domain::model::node::{
-    BootMode, DeploymentSpec, Node, PlanKind, ProvisionState, Step, StepKind, Trigger, Verb,
+    BootMode, DeploymentSpec, Node, PlanKind, ProvisionState, Step, Trigger, Verb,
 };
 use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
 
@@ -47,15 +47,15 @@ pub(in crate::search) struct Systems {
 pub(in crate::search) fn writes(step: &Step) -> bool {
     step.interface() == "raid"
         || matches!(
-            step.kind(),
-            StepKind::WriteImage
-                | StepKind::RunPlaybook
-                | StepKind::ExecuteBootcInstall
-                | StepKind::RunInstaller
-                | StepKind::WriteConfigdrive
-                | StepKind::EraseDevices
-                | StepKind::EraseDevicesMetadata
-                | StepKind::Plugin(_)
+            step,
+            Step::WriteImage
+                | Step::RunPlaybook
+                | Step::ExecuteBootcInstall
+                | Step::RunInstaller
+                | Step::WriteConfigdrive
+                | Step::EraseDevices
+                | Step::EraseDevicesMetadata
+                | Step::Plugin(_)
         )
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::machine::State;
 use crate::machine::decide::guards::known;
-use crate::model::Rejection;
+use crate::model::RequestError;
 use crate::model::allocation::{AllocationSpec, Placement, Shortage};
 use crate::model::ids::NodeId;
 use crate::model::node::{MachineHealth, Node, ProvisionState, Trait};
@@ -48,11 +48,11 @@ impl<'a> Search<'a> {
         spec: &'a AllocationSpec,
         placement: &'a Placement,
         own_nodes_only: bool,
-    ) -> Result<Self, Rejection> {
+    ) -> Result<Self, RequestError> {
         let mut requested = Vec::new();
         if !spec.candidate_nodes.is_empty() {
             let ids = spec.candidate_nodes.iter().map(|id| Ok(known(state, *id)?.id));
-            requested.push(Condition::Candidate(ids.collect::<Result<_, Rejection>>()?));
+            requested.push(Condition::Candidate(ids.collect::<Result<_, RequestError>>()?));
         }
         requested.extend((!spec.resource_class.is_empty()).then_some(Condition::ResourceClass));
         requested.extend(spec.traits.iter().map(Condition::Trait));

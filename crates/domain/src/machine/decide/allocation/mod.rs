@@ -20,7 +20,8 @@ use crate::model::allocation::{
 use crate::model::ids::{AllocationId, NodeId, NodeName};
 use crate::model::json::JsonMap;
 use crate::model::node::{Node, ProvisionState};
-use crate::model::{Cause, Details, HAS_ALLOCATION, Invalid, Refused, Rejection, Timestamp};
+use crate::model::{Cause, Details, HAS_ALLOCATION, Invalid, Timestamp};
+use crate::model::{ErrorKind, RequestError};
 
 const FAILED_PER_PROJECT_MAX: usize = 100;
 
@@ -66,7 +67,7 @@ pub(super) fn create_group(
     let group = request.membership(1).group;
     check_no_group(state, &group)?;
     if let Some(holder) = request.spec.name.as_ref().and_then(|it| state.allocation_by_name(it)) {
-        return Err(taken("name", group, format!("allocation {}", holder.id)).into());
+        return Err(taken("name", group, format!("allocation {}", holder.id)));
     }
     let common = AllocationSpec { candidate_nodes: Vec::new(), ..request.spec.clone() };
     let mut members = Vec::new();
@@ -119,7 +120,7 @@ pub(super) fn update(
     let before = existing(state, id)?;
     if let Some(expected) = expected_version.filter(|expected| *expected != before.version) {
         let node = format!("allocation {id}");
-        return Err(Rejection::VersionConflict { node, expected, current: before.version }.into());
+        return Err(ErrorKind::VersionConflict { node, expected, current: before.version }.into());
     }
     check_name(state, id, name)?;
     let spec = AllocationSpec { name: name.cloned(), extra: extra.clone(), ..before.spec.clone() };
@@ -129,11 +130,8 @@ pub(super) fn update(
     Ok(vec![(Subject::Allocation(id), Event::AllocationUpdated { spec: Box::new(spec) })])
 }
 
-fn existing(state: &State, id: AllocationId) -> Result<&Allocation, Rejection> {
-    state.allocation(id).ok_or_else(|| Rejection::NotFound {
-        kind: "allocation".to_owned(),
-        reference: id.to_string(),
-    })
+fn existing(state: &State, id: AllocationId) -> Result<&Allocation, RequestError> {
+    state.allocation(id).ok_or_else(|| RequestError::not_found("allocation", &id.to_string()))
 }
 
 /// Deletes an allocation and releases its node. A deployed node is released by `undeploy`.
@@ -146,7 +144,7 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
     let is_lost = state.former_user(node) == Some(&existing(state, id)?.spec.owner);
     let is_lost = is_lost || state.has_foreign_allocation(node);
     if !is_idle(node.provision.state) && node.maintenance.is_none() && !is_lost {
-        return Err(Rejection::IllegalTransition {
+        return Err(ErrorKind::IllegalTransition {
             node: node.label(),
             state: node.provision.state,
             verb: "delete of its allocation".to_owned(),
@@ -179,7 +177,7 @@ pub(crate) fn released(node: &Node) -> Vec<(Subject, Event)> {
     ]
 }
 
-fn check_free(state: &State, id: AllocationId, spec: &AllocationSpec) -> Result<(), Rejection> {
+fn check_free(state: &State, id: AllocationId, spec: &AllocationSpec) -> Result<(), RequestError> {
     // Ids of deleted allocations may be reused: a client that picks its own ids, as Metal3 does,
     // uses the same one for every deployment of a machine.
     if state.allocation(id).is_some() {
@@ -188,7 +186,11 @@ fn check_free(state: &State, id: AllocationId, spec: &AllocationSpec) -> Result<
     check_name(state, id, spec.name.as_ref())
 }
 
-fn check_name(state: &State, id: AllocationId, name: Option<&NodeName>) -> Result<(), Rejection> {
+fn check_name(
+    state: &State,
+    id: AllocationId,
+    name: Option<&NodeName>,
+) -> Result<(), RequestError> {
     match name.and_then(|name| Some((name, state.allocation_by_name(name)?.id))) {
         Some((name, holder)) if holder != id => {
             Err(taken("name", name.to_string(), format!("allocation {holder}")))
@@ -199,25 +201,25 @@ fn check_name(state: &State, id: AllocationId, name: Option<&NodeName>) -> Resul
 }
 
 /// Groups and allocations share their names, because an order's condition takes either.
-fn check_no_group(state: &State, name: &str) -> Result<(), Rejection> {
+fn check_no_group(state: &State, name: &str) -> Result<(), RequestError> {
     if state.allocation_group(name).is_empty() {
         return Ok(());
     }
     Err(taken("name", name.to_owned(), "a group of allocations".to_owned()))
 }
 
-fn taken(field: &str, value: String, holder: String) -> Rejection {
-    Rejection::AlreadyExists { field: field.to_owned(), value, holder }
+fn taken(field: &str, value: String, holder: String) -> RequestError {
+    ErrorKind::AlreadyExists { field: field.to_owned(), value, holder }.into()
 }
 
-fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node, Refused> {
+fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node, RequestError> {
     let refuse = |condition: &str, reason: String| {
         let details = Details::from(Cause::NodeNotAllocatable).with("condition", condition);
-        Err(Refused::of_node(&node.label(), details, reason))
+        Err(RequestError::of_node(&node.label(), details, reason))
     };
     if let Some(held) = node.allocation {
         let reason = format!("{HAS_ALLOCATION} {held} already");
-        return Err(Refused::of_node(&node.label(), Cause::NodeAllocated, reason));
+        return Err(RequestError::of_node(&node.label(), Cause::NodeAllocated, reason));
     }
     if node.provision.state == ProvisionState::Deleting {
         return refuse(

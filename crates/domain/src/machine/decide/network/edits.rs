@@ -1,16 +1,17 @@
 //! The rules for changing a node or port while the node's ports are managed.
 
 use crate::machine::{Event, State, Subject};
+use crate::model::Invalid;
+use crate::model::RequestError;
 use crate::model::network::{Backend, Link, Network, SWITCHPORT, Switchport};
 use crate::model::node::{Node, NodeSpec, PlanKind, ProvisionState};
 use crate::model::port::PortSpec;
-use crate::model::{Invalid, Rejection};
 
 /// Rejects the changes in `events` that would break a running plan or a tenant's system.
 pub(in crate::machine::decide) fn check_edits(
     state: &State,
     events: &[(Subject, Event)],
-) -> Result<(), Rejection> {
+) -> Result<(), RequestError> {
     for (subject, event) in events {
         if let (Subject::Node(id), Event::NodeUpdated { spec, .. }) = (subject, event)
             && let Some(node) = state.node(*id)
@@ -37,7 +38,7 @@ fn check_port(
     state: &State,
     before: Option<&PortSpec>,
     after: Option<&PortSpec>,
-) -> Result<(), Rejection> {
+) -> Result<(), RequestError> {
     let Some(node) = before.or(after).and_then(|port| state.node(port.node)) else { return Ok(()) };
     let Some(backend) = node.spec.network_backend() else { return Ok(()) };
     let wiring = |port: &PortSpec| {
@@ -64,7 +65,7 @@ fn check_port(
     Ok(())
 }
 
-pub(super) fn check_no_plan(node: &Node, change: &str) -> Result<(), Rejection> {
+pub(super) fn check_no_plan(node: &Node, change: &str) -> Result<(), RequestError> {
     crate::machine::decide::guards::check_idle(node, change)
 }
 
@@ -98,7 +99,7 @@ fn check_no_vif(state: &State, subject: &Subject) -> Result<(), Invalid> {
 pub(in crate::machine::decide) fn check_delete(
     state: &State,
     node: &Node,
-) -> Result<(), Rejection> {
+) -> Result<(), RequestError> {
     let attachment = state.attachment(node.id);
     let applied = attachment.applied.as_ref();
     if applied.is_some_and(|it| it.network == Network::Tenant && it.usage.is_some()) {

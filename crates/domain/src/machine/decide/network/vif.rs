@@ -3,9 +3,10 @@
 use super::edits::check_no_plan;
 use crate::machine::decide::decision::Decision;
 use crate::machine::{Event, State, Subject};
+use crate::model::ErrorKind;
+use crate::model::Invalid;
 use crate::model::network::{Backend, Vif};
 use crate::model::node::Node;
-use crate::model::{Invalid, Rejection};
 
 /// Puts the VIF on the port or port group that it names, or else on the most suitable free one.
 pub(in crate::machine::decide) fn attach(
@@ -24,7 +25,7 @@ pub(in crate::machine::decide) fn attach(
     let has_it = |vifs: &[Vif]| vifs.iter().any(|vif| vif.id == wanted.id);
     let attached = &state.attachment(node.id).vifs;
     if state.attachments().any(|(_, attachment)| has_it(&attachment.vifs)) {
-        return Err(Rejection::AlreadyExists {
+        return Err(ErrorKind::AlreadyExists {
             field: "vif".to_owned(),
             value: wanted.id.clone(),
             holder: if has_it(attached) { "this node" } else { "another node" }.to_owned(),

@@ -23,7 +23,8 @@ use crate::model::rollout::{
     HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
     Standing,
 };
-use crate::model::{Cause, Invalid, Refused, Rejection};
+use crate::model::{Cause, Invalid};
+use crate::model::{ErrorKind, RequestError};
 
 /// The number of ended rollouts kept in the state. The event history keeps all.
 const ENDED_MAX: usize = 20;
@@ -36,14 +37,14 @@ pub(super) fn create(
     image_bytes: Option<u64>,
     terms: &Terms,
 ) -> Decision {
-    let taken = |field: &str, value: String, holder: String| Rejection::AlreadyExists {
+    let taken = |field: &str, value: String, holder: String| ErrorKind::AlreadyExists {
         field: field.to_owned(),
         value,
         holder,
     };
     if state.rollout(id).is_some() || state.forgotten_rollouts.contains_key(&id) {
         let holder = "a rollout; ids are not reused".to_owned();
-        return Err(Refused::new(taken("id", id.to_string(), holder), Cause::IdUsed));
+        return Err(RequestError::new(taken("id", id.to_string(), holder), Cause::IdUsed));
     }
     let mut under_way = state.rollouts().filter(|other| !other.standing.is_final());
     let same_name = |other: &&Rollout| spec.name.is_some() && other.spec.name == spec.name;
@@ -86,7 +87,7 @@ pub(crate) fn plan(
     nodes: &[NodeId],
     image_bytes: Option<u64>,
     terms: &Terms,
-) -> Result<RolloutPlan, Rejection> {
+) -> Result<RolloutPlan, RequestError> {
     check_request(spec, terms).map_err(|invalid| invalid.under("spec"))?;
     let runbooks = terms.rollout.as_deref().filter(|_| spec.runs_runbooks()).map(Runbooks::new);
     if nodes.len() > NODES_MAX {
@@ -115,13 +116,13 @@ pub(crate) fn plan(
         provision::check_no_system(state, node, spec.verb)?;
         if spec.verb == Verb::Rebuild {
             let terms = super::tenure::terms_of_rebuild(state, node, Some(&spec.deployment), terms);
-            state.check_same_tenant(node, &terms).map_err(|it| stored_text(&it.rejection))?;
+            state.check_same_tenant(node, &terms).map_err(|it| stored_text(&it))?;
         }
         let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
             Some(reason) => Err(reason),
             None => provision::check_turn(state, node, spec.verb, &spec.deployment)
-                .map_err(|it| stored_text(&it.rejection)),
+                .map_err(|it| stored_text(&it)),
         }
     };
     let mut seen = BTreeSet::new();
@@ -180,7 +181,7 @@ pub(super) fn steer(
     // A stopped rollout starts no nodes; pausing it would only hide the reason.
     let is_held = verb == RolloutVerb::Pause && matches!(rollout.standing, Standing::Stopped(_));
     if rollout.standing.is_final() || is_held {
-        return Err(Rejection::RolloutNotRunning {
+        return Err(ErrorKind::RolloutNotRunning {
             rollout: rollout.label(),
             state: rollout.standing.as_str().to_owned(),
             verb: verb.as_str().to_owned(),
@@ -233,7 +234,7 @@ pub(super) fn call_back(
             Ok(vec![(Subject::Rollout(id), Event::RolloutNodeEnded { node, failure })])
         }
         (Stage::Succeeded, None) | (Stage::Failed, Some(_)) => Ok(Vec::new()),
-        (_, _) => Err(Rejection::NotChecking {
+        (_, _) => Err(ErrorKind::NotChecking {
             node: known.label(),
             rollout: rollout.label(),
             stage: stage.as_str().to_owned(),
@@ -306,7 +307,7 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
             events.extend(asked);
         }
         Err(refused) => {
-            let failure = Some(stored_text(&refused.rejection));
+            let failure = Some(stored_text(&refused));
             let ended = Event::RolloutNodeEnded { node: id, failure };
             events.push((Subject::Rollout(rollout.id), ended));
         }
@@ -366,19 +367,16 @@ fn reason_to_skip(rollout: &Rollout, node: &Node) -> Option<&'static str> {
 
 /// The text of a rejection inside an event. It is a stored format, so it keeps the empty value that
 /// [`Invalid`]'s message omits.
-fn stored_text(rejection: &Rejection) -> String {
-    if let Rejection::Invalid(Invalid { field, value, reason }) = rejection {
+fn stored_text(rejection: &RequestError) -> String {
+    if let Some(Invalid { field, value, reason }) = rejection.invalid() {
         format!("{field} `{value}` {reason}")
     } else {
-        rejection.to_string()
+        rejection.kind().to_string()
     }
 }
 
-fn known_rollout(state: &State, id: RolloutId) -> Result<&Rollout, Rejection> {
-    state.rollout(id).ok_or_else(|| Rejection::NotFound {
-        kind: "rollout".to_owned(),
-        reference: id.to_string(),
-    })
+fn known_rollout(state: &State, id: RolloutId) -> Result<&Rollout, RequestError> {
+    state.rollout(id).ok_or_else(|| RequestError::not_found("rollout", &id.to_string()))
 }
 
 #[cfg(test)]
@@ -387,7 +385,7 @@ mod tests {
 
     #[test]
     fn stored_text_keeps_an_empty_value_that_messages_omit() {
-        let rejection = Rejection::from(Invalid::new("deploy_steps", "", "is required"));
+        let rejection = RequestError::from(Invalid::new("deploy_steps", "", "is required"));
         assert_eq!(stored_text(&rejection), "deploy_steps `` is required");
         assert_eq!(rejection.to_string(), "deploy_steps is required");
     }

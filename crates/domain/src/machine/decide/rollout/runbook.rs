@@ -19,7 +19,7 @@ use crate::model::baseline::{Baseline, Drift};
 use crate::model::ids::{NodeId, PlanId, RolloutId};
 use crate::model::json::JsonMap;
 use crate::model::node::{
-    Node, Plan, PlannedStep, PowerState, Provision, ProvisionState, RequestedStep, Step, StepKind,
+    Node, Plan, PlannedStep, PowerState, Provision, ProvisionState, RequestedStep, Step,
     StepStatus, Trigger, Verb,
 };
 use crate::model::observation::NOT_VERIFIED;
@@ -94,7 +94,7 @@ fn verb_for(
     if baseline.drift(state.firmware_values(node.id)) == Drift::Equal {
         return Err(NO_DRIFT.to_owned());
     }
-    state.check_controlled(node).map_err(|it| stored_text(&it.rejection))?;
+    state.check_controlled(node).map_err(|it| stored_text(&it))?;
     let at = node.provision.state;
     let verb = if [Active, ServiceFailed].contains(&at) {
         Verb::Service
@@ -116,9 +116,10 @@ fn verb_for(
 /// Ends a plan that leaves a real machine running with the wait for its system, unless a health
 /// check takes the place of that.
 pub(super) fn add_wait(spec: &RolloutSpec, node: &Node, plan: &mut Plan) {
-    let is_settled = plan.steps.last().is_some_and(|it| {
-        it.step.awaits_system() || matches!(it.step.kind(), StepKind::PowerOff(_))
-    });
+    let is_settled = plan
+        .steps
+        .last()
+        .is_some_and(|it| it.step.awaits_system() || matches!(it.step, Step::PowerOff(_)));
     if !is_settled && spec.health_check.is_none() && !node.spec.is_fake() {
         plan.steps.push(PlannedStep::new(Step::WaitForSystem));
     }
@@ -150,7 +151,7 @@ pub(crate) fn order(
         true => decide_verb(state, id, node, ProvisionVerb::Service(steps)),
         false => clean(state, id, node, steps),
     };
-    let mut events = events.map_err(|it| stored_text(&it.rejection))?;
+    let mut events = events.map_err(|it| stored_text(&it))?;
     for (_, event) in events.iter_mut().filter(|_| verb == Verb::Service) {
         if let Event::PlanStarted { plan } = event {
             add_wait(spec, node, plan);
@@ -224,8 +225,7 @@ pub(super) fn end(
     {
         return Some(Event::RolloutNodeSkipped { node: id, reason: NO_DRIFT.to_owned() });
     }
-    let stays_off =
-        plan.steps.last().is_some_and(|it| matches!(it.step.kind(), StepKind::PowerOff(_)));
+    let stays_off = plan.steps.last().is_some_and(|it| matches!(it.step, Step::PowerOff(_)));
     let has_system = at == ProvisionState::Active && !stays_off;
     let is_checked = rollout.spec.health_check.is_some() && has_system;
     (!is_checked).then_some(Event::RolloutNodeEnded { node: id, failure: None })

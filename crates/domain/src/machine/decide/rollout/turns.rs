@@ -4,9 +4,10 @@ use super::known_rollout;
 use crate::machine::decide::decision::Decision;
 use crate::machine::rules::rollout::{label_of, stages};
 use crate::machine::{Event, State, Subject};
+use crate::model::ErrorKind;
+use crate::model::Invalid;
 use crate::model::ids::{NodeId, RolloutId};
 use crate::model::rollout::{Rollout, Stage};
-use crate::model::{Invalid, Rejection};
 
 fn stage_of(state: &State, rollout: &Rollout, node: NodeId) -> Result<Stage, Invalid> {
     let found = stages(state, rollout).find(|it| it.0 == node).map(|it| it.1);
@@ -26,7 +27,7 @@ pub(crate) fn release(state: &State, id: RolloutId, node: NodeId) -> Decision {
         return Ok(Vec::new());
     }
     if rollout.standing.is_final() {
-        return Err(Rejection::RolloutNotRunning {
+        return Err(ErrorKind::RolloutNotRunning {
             rollout: rollout.label(),
             state: rollout.standing.as_str().to_owned(),
             verb: "release".to_owned(),

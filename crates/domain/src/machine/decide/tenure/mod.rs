@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::machine::rules::tenancy::Derivation;
 use crate::machine::{CommandBody, Event, ProvisionVerb, State, Subject};
-use crate::model::Rejection;
+use crate::model::RequestError;
 use crate::model::ids::NodeId;
 use crate::model::node::{DeploymentSpec, Node, PlanKind, ProvisionState, Trigger, Verb};
 use crate::model::order::{AllocationCondition, Terms};
@@ -89,14 +89,14 @@ pub(super) fn complete(
     body: &CommandBody,
     terms: &Terms,
     events: &mut Events,
-) -> Result<(), Rejection> {
+) -> Result<(), RequestError> {
     let mut added = Vec::new();
     for (subject, event) in events.iter() {
         let Subject::Node(id) = subject else { continue };
         let Some(node) = state.node(*id) else { continue };
         // The project may have lost the node since the member checked its request.
         if terms.project.as_ref().is_some_and(|it| !Tenure::of(&node.spec).admits(it)) {
-            return Err(Rejection::NotFound { kind: "node".to_owned(), reference: id.to_string() });
+            return Err(RequestError::not_found("node", &id.to_string()));
         }
         if let Event::NodeUpdated { spec, .. } = event
             && !matches!(body, CommandBody::HandOverNodes { .. })

@@ -53,7 +53,7 @@ pub(crate) fn add_network_steps(state: &State, node: &Node, plan: &mut Plan) {
         | PlanKind::AbortService => service.map(|_| (end, Network::Idle)),
     };
     for (at, network) in last.into_iter().chain(first) {
-        let step = Step::switch_to(network);
+        let step = Step::MoveNetwork(network);
         plan.steps.insert(at, PlannedStep { step, priority: None, status: StepStatus::Pending });
     }
 }

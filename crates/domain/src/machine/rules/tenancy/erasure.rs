@@ -11,11 +11,12 @@
 //! | a project's console, medium or adoption | it is refused |
 
 use crate::machine::State;
+use crate::model::Cause;
+use crate::model::RequestError;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{DeploymentSpec, Node, Plan, PlanKind, ProvisionState};
 use crate::model::order::Terms;
 use crate::model::tenure::{Item, Label, Party, Tenure};
-use crate::model::{Cause, Refused};
 
 /// An owner gets the site's data with the machine, as it gets the site's deployment.
 fn is_foreign(data: &Tenure, user: &Tenure) -> bool {
@@ -151,7 +152,7 @@ impl State {
 
     /// Refuses a deployment in the place of another if it gives the disks to a new tenant. A rebuild
     /// erases no other disk, and only the caller knows whether their data should go with it.
-    pub(crate) fn check_same_tenant(&self, node: &Node, terms: &Terms) -> Result<(), Refused> {
+    pub(crate) fn check_same_tenant(&self, node: &Node, terms: &Terms) -> Result<(), RequestError> {
         if is_free(self, node) || !self.cleans_automatically(node) {
             return Ok(());
         }
@@ -169,7 +170,7 @@ impl State {
         }
         let reason = "holds an earlier tenant's data, and a rebuild erases no other disk. Undeploy \
                       it first, or hand it over with its data by `node set --lessee NAME --keep-system`";
-        Err(Refused::of_node(&node.label(), Cause::NodeNotCleaned, reason))
+        Err(RequestError::of_node(&node.label(), Cause::NodeNotCleaned, reason))
     }
 }
 

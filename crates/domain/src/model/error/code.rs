@@ -1,6 +1,75 @@
-//! The reasons that callers see, each with its gRPC code. The error reference is generated from their doc comments.
+//! The reasons that callers see, each with its category. The error reference is generated from
+//! their doc comments.
 
-use tonic::Code;
+use serde::{Deserialize, Serialize};
+
+use super::Remedy;
+
+/// The canonical codes of `google.rpc.Code`, with their numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Category {
+    Ok,
+    Cancelled,
+    Unknown,
+    InvalidArgument,
+    DeadlineExceeded,
+    NotFound,
+    AlreadyExists,
+    PermissionDenied,
+    ResourceExhausted,
+    FailedPrecondition,
+    Aborted,
+    OutOfRange,
+    Unimplemented,
+    Internal,
+    Unavailable,
+    DataLoss,
+    Unauthenticated,
+}
+
+impl Category {
+    /// All categories, in the order of their numbers.
+    pub const ALL: [Self; 17] = [
+        Self::Ok,
+        Self::Cancelled,
+        Self::Unknown,
+        Self::InvalidArgument,
+        Self::DeadlineExceeded,
+        Self::NotFound,
+        Self::AlreadyExists,
+        Self::PermissionDenied,
+        Self::ResourceExhausted,
+        Self::FailedPrecondition,
+        Self::Aborted,
+        Self::OutOfRange,
+        Self::Unimplemented,
+        Self::Internal,
+        Self::Unavailable,
+        Self::DataLoss,
+        Self::Unauthenticated,
+    ];
+
+    /// The usual HTTP status.
+    #[must_use]
+    pub const fn http_status(self) -> u16 {
+        match self {
+            Self::InvalidArgument => 400,
+            Self::Unauthenticated => 401,
+            Self::PermissionDenied => 403,
+            Self::NotFound => 404,
+            Self::FailedPrecondition | Self::Aborted | Self::AlreadyExists => 409,
+            Self::ResourceExhausted => 429,
+            Self::Unavailable | Self::DeadlineExceeded => 503,
+            Self::Ok
+            | Self::Cancelled
+            | Self::Unknown
+            | Self::OutOfRange
+            | Self::Unimplemented
+            | Self::Internal
+            | Self::DataLoss => 500,
+        }
+    }
+}
 
 macro_rules! error_codes {
     ($($(#[$doc:meta])* $variant:ident = $reason:literal, $code:ident;)+) => {
@@ -19,8 +88,8 @@ macro_rules! error_codes {
 
             /// The gRPC code it comes with.
             #[must_use]
-            pub const fn grpc(self) -> Code {
-                match self { $(Self::$variant => Code::$code),+ }
+            pub const fn category(self) -> Category {
+                match self { $(Self::$variant => Category::$code),+ }
             }
         }
     };
@@ -31,6 +100,11 @@ error_codes! {
     ///
     /// Remedy: correct the field named in the metadata.
     InvalidField = "INVALID_FIELD", InvalidArgument;
+    /// Too few nodes meet the request, and none was allocated.
+    ///
+    /// Remedy: retry with a new command id when more nodes are free, or relax the `condition` that the
+    /// metadata names.
+    NotEnoughNodes = "NOT_ENOUGH_NODES", FailedPrecondition;
     /// The node does not exist, or the caller may not see it.
     ///
     /// Remedy: check the name or id with `bessemer node list`.
@@ -208,4 +282,22 @@ error_codes! {
     ///
     /// Remedy: check the service's disk and log.
     StorageFailed = "STORAGE_FAILED", Internal;
+}
+
+impl ErrorCode {
+    /// The remedy that follows from this reason alone.
+    #[must_use]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most reasons have none")]
+    pub const fn remedy(self) -> Option<Remedy> {
+        match self {
+            Self::VersionConflict => Some(Remedy::ReadAgain),
+            Self::NodeProtected => Some(Remedy::Unprotect),
+            Self::NodeRetired => Some(Remedy::Unretire),
+            Self::InMaintenance => Some(Remedy::EndMaintenance),
+            Self::NoImageCache | Self::NoConductorOnline | Self::ConductorUnreachable => {
+                Some(Remedy::CheckServices)
+            }
+            _ => None,
+        }
+    }
 }

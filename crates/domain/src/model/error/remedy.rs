@@ -5,7 +5,7 @@ use crate::model::Reason;
 macro_rules! remedies {
     ($(#[doc = $meaning:literal] $variant:ident = $name:literal;)+) => {
         /// An action after which a refused request can succeed.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
         pub enum Remedy {
             $(#[doc = $meaning] $variant,)+
         }

@@ -1,17 +1,21 @@
-//! The reasons for rejecting a command. A rejection is part of the replicated outcome, so every
-//! member must word it identically.
+//! The kinds of errors, each with its fields and its sentence. A refused command's kind is stored
+//! with its outcome.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Category, Invalid};
+use crate::model::Revision;
 use crate::model::ids::{CommandId, ConductorId};
 use crate::model::node::{ProvisionState, Verb};
-use crate::model::{Invalid, Revision};
 
-/// The rejection of a well-formed command. The state is unchanged.
+/// What has gone wrong with a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "type", rename_all = "snake_case")]
-pub enum Rejection {
-    /// A value is invalid, given the current state.
+pub enum ErrorKind {
+    /// A value is invalid, in itself or given the current state.
     #[error("{0}")]
     Invalid(Invalid),
     /// No resource has this id or name.
@@ -229,12 +233,139 @@ pub enum Rejection {
         /// The newest revision.
         revision: Revision,
     },
-}
-
-impl From<Invalid> for Rejection {
-    fn from(invalid: Invalid) -> Self {
-        Self::Invalid(invalid)
-    }
+    /// No such member of the Raft group.
+    #[error("{message}")]
+    MemberNotFound { id: u64, message: String },
+    /// The id or address is another member's.
+    #[error("{message}")]
+    MemberTaken {
+        /// The conflicting member.
+        holder: u64,
+        address: String,
+        message: String,
+    },
+    /// The member has not caught up, or is not a voter.
+    #[error("{message}")]
+    MemberNotReady {
+        id: u64,
+        /// Log entries that it lacks, if they are the reason.
+        lag: Option<u64>,
+        message: String,
+    },
+    /// The remaining voters would have no quorum.
+    #[error("{message}")]
+    QuorumAtRisk {
+        /// The remaining voters that are reachable.
+        up: Vec<u64>,
+        /// The remaining voters that are unreachable.
+        down: Vec<u64>,
+        message: String,
+    },
+    /// A membership change timed out.
+    #[error("{message}")]
+    ChangeUnfinished { message: String },
+    /// An upgrade is unfinished.
+    #[error("{message}")]
+    Upgrading { message: String },
+    #[error("no leader is known; the members are electing one, or too few of them are up")]
+    NoLeader,
+    #[error("{operation} was not done within {limit:?}; retry with the same command id")]
+    TimedOut { operation: String, limit: Duration },
+    /// No online conductor can drive the node.
+    #[error("no conductor that can drive node {node} is online; try again later")]
+    NoConductorOnline {
+        /// Name or id of the node.
+        node: String,
+    },
+    /// No image cache answers.
+    #[error("none of the {configured} configured image caches answers; last error: {last}")]
+    NoImageCache {
+        /// How many were tried.
+        configured: usize,
+        /// The error of the last cache tried.
+        last: String,
+    },
+    /// A member cannot reach a conductor.
+    #[error("this member cannot reach the conductor at {address}: {reason}")]
+    ConductorUnreachable {
+        /// The conductor's advertised address.
+        address: String,
+        reason: String,
+    },
+    /// Another user has the machine's serial console open.
+    #[error("{holder} has had the console of node {node} open for {held_for}")]
+    ConsoleInUse {
+        /// Id of the node.
+        node: String,
+        holder: String,
+        held_for: String,
+    },
+    /// The serial console could not be opened, or was closed remotely.
+    #[error("no console of node {node}: {reason}")]
+    ConsoleClosed {
+        /// Id of the node.
+        node: String,
+        /// The cause, with any remedy.
+        reason: String,
+    },
+    /// An agent that came to the wrong conductor, or with the wrong token.
+    #[error(
+        "this conductor does not hold node {node}, or the token is not the node's; look the node up again"
+    )]
+    SessionNotAdmitted {
+        /// Id of the node.
+        node: String,
+    },
+    /// The caller has no valid credentials.
+    #[error("{message}")]
+    Unauthenticated { what: String, message: String },
+    /// The caller is authenticated, but lacks permission.
+    #[error("{message}")]
+    PermissionDenied {
+        who: String,
+        what: String,
+        /// Set for a refusal by the rules for projects, which no role lifts.
+        project: Option<String>,
+        message: String,
+    },
+    /// The caller has exceeded a rate limit.
+    #[error("{message}")]
+    RateLimited {
+        /// The caller's identity or address.
+        who: String,
+        what: String,
+        /// The time until the next call would be accepted.
+        retry_after: Duration,
+        message: String,
+    },
+    /// Retention has dropped the requested events.
+    #[error(
+        "{what} are no longer retained: by event_retention_days, history begins with revision {first} at this member"
+    )]
+    EventsDropped {
+        what: String,
+        /// The first revision that is kept.
+        first: u64,
+    },
+    /// The member has stopped or is about to.
+    #[error("this member is stopping; use another member")]
+    Stopping,
+    /// Stored data is unusable.
+    #[error("stored data cannot be used: {what}")]
+    Stored {
+        /// Describes the problem without quoting the data.
+        what: String,
+    },
+    /// Another service's error, which keeps its category, reason and fields.
+    #[error("{message}")]
+    Relayed {
+        category: Category,
+        /// `None` if it comes from the transport.
+        reason: Option<String>,
+        message: String,
+        fields: BTreeMap<String, String>,
+        retry_after: Option<Duration>,
+    },
 }
 
 /// A conductor group for a message. The default group has an empty name.
