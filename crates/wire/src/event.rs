@@ -1,12 +1,11 @@
 //! Events: stored records and their hashes.
 
 use bessemer_domain::model::node::JsonMap;
-use bessemer_domain::{EventHash, EventRecord, SealedEvent};
+use bessemer_domain::{ErrorKind, EventHash, EventRecord, RequestError, SealedEvent};
 use bessemer_proto::v1;
 use prost::bytes::Bytes;
 
 use crate::{mask, redact, time, words};
-use bessemer_domain::{ErrorKind, RequestError};
 
 /// A stored event as a message: its record byte for byte, with the fields a reader filters by beside it.
 #[must_use]

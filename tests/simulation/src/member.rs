@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{ClusterId, ConductorId, Incarnation, NodeId};
 use bessemer_domain::process::lease::{CHECKS_PER_LEASE, Leases};
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, SealedEvent, State};
+use bessemer_domain::{
+    Command, CommandBody, FeatureLevel, Outcome, RequestError, SealedEvent, State,
+};
 
 use crate::clock::WallClock;
 use crate::executor::{Executor, Process};

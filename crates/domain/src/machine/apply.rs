@@ -6,8 +6,7 @@ use crate::machine::{
 use crate::model::ids::{CommandId, NodeId, RestorationId, RolloutId};
 use crate::model::order::Terms;
 use crate::model::rollout::{RolloutPlan, RolloutSpec};
-use crate::model::{ErrorKind, RequestError};
-use crate::model::{Revision, Timestamp};
+use crate::model::{ErrorKind, RequestError, Revision, Timestamp};
 
 impl State {
     /// Decides a command and folds its events. Idempotent: a retry returns the first outcome and no
@@ -31,7 +30,7 @@ impl State {
                 self.place_nodes(command, misplaced, &mut sealed);
                 (Ok(self.accepted(&sealed)), sealed)
             }
-            Err(refused) => (Err(refused.decided()), Vec::new()),
+            Err(refused) => (Err(refused), Vec::new()),
         };
         self.remember(command.id, command.fingerprint, &outcome);
         (outcome, events)
@@ -80,7 +79,8 @@ impl State {
     fn refuse_late_repeat(&self, command: &Command) -> Result<(), RequestError> {
         match command.first_sent_at.zip(self.outcomes_forgotten_upto) {
             Some((sent, forgotten)) if sent <= forgotten => {
-                Err(ErrorKind::OutcomeForgotten { command_id: command.id }.into())
+                Err(RequestError::from(ErrorKind::OutcomeForgotten { command_id: command.id })
+                    .decided())
             }
             Some(_) | None => Ok(()),
         }
@@ -91,7 +91,7 @@ impl State {
     /// # Errors
     /// The rejection that the command would get now.
     pub fn check(&self, command: &Command) -> Result<(), RequestError> {
-        decide::decide(self, command).map(drop).map_err(RequestError::decided)
+        decide::decide(self, command).map(drop)
     }
 
     fn accepted(&self, events: &[SealedEvent]) -> Accepted {

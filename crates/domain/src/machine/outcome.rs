@@ -10,8 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::machine::Subject;
 use crate::model::ids::CommandId;
-use crate::model::{Details, Revision, Timestamp};
-use crate::model::{ErrorKind, RequestError};
+use crate::model::{Details, ErrorKind, RequestError, Revision, Timestamp};
 
 /// The first, and only, outcome of a command.
 pub type Outcome = Result<Accepted, RequestError>;

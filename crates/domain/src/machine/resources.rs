@@ -6,8 +6,7 @@ use uuid::Uuid;
 use crate::machine::EventRecord;
 use crate::model::ids::NodeId;
 use crate::model::resource::{Edit, Resource, Spec};
-use crate::model::{Cause, Invalid};
-use crate::model::{ErrorKind, RequestError};
+use crate::model::{Cause, ErrorKind, Invalid, RequestError};
 
 /// All resources of one kind.
 #[derive(Debug, Clone)]

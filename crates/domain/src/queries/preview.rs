@@ -22,8 +22,7 @@ use crate::model::survey::{
     DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Relocation, Shortfall, Source, Survey,
     Work, plan,
 };
-use crate::model::{Cause, Invalid, Problem, Reason};
-use crate::model::{ErrorKind, RequestError};
+use crate::model::{Cause, ErrorKind, Invalid, Problem, Reason, RequestError};
 
 /// The mark of [`without_fates`]. It is no hexadecimal digit.
 const UNVERIFIED: char = 'u';

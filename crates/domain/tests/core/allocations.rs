@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::allocation::{AllocationOutcome, AllocationSpec};
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::node::{FieldChange, JsonMap, NodeSpec, ProvisionState};
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, ErrorKind, State};
 use proptest::prelude::*;
 use uuid::Uuid;
 

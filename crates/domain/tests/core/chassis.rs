@@ -1,11 +1,10 @@
 //! Chassis, and the nodes in them.
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::ErrorKind;
 use bessemer_domain::model::chassis::ChassisSpec;
 use bessemer_domain::model::ids::ChassisId;
 use bessemer_domain::model::node::FieldChange;
 use bessemer_domain::model::resource::Edit;
+use bessemer_domain::{CommandBody, ErrorKind};
 use uuid::Uuid;
 
 use crate::world::{Outcome, World, node_id};

@@ -1,10 +1,9 @@
 //! How a node moves between conductors: release, takeover and a new claim.
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
 use bessemer_domain::model::node::{Step, StepReport, StepStatus};
 use bessemer_domain::queries::effects::{Effect, waiting_on};
+use bessemer_domain::{CommandBody, ErrorKind};
 use uuid::Uuid;
 
 use crate::world::{World, deployment, node_id};

@@ -1,10 +1,9 @@
 //! Node fields that forbid verbs, or that can change only in some states.
 
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{FieldChange, NodeSpec, ProvisionState, Step, Trait};
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, ErrorKind, State};
 use uuid::Uuid;
 
 use crate::world::{Outcome, World, deployment, node_id};

@@ -1,10 +1,9 @@
 //! Installers: which reports are accepted, how duplicates are handled, and which disks an installer
 //! may use.
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{InstallerStatus, ProvisionState, Step, StepReport};
+use bessemer_domain::{CommandBody, ErrorKind};
 
 use crate::world::{Outcome, World, anaconda, ipmi_node_id};
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use crate::world::{World, deployment, inventory, mirror, node_id, raw_over_http, resolved};
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{
@@ -11,7 +10,7 @@ use bessemer_domain::model::node::{
     StepReport, StepResult,
 };
 use bessemer_domain::queries::effects::{Effect, waiting_on};
-use bessemer_domain::{Command, CommandBody, Event, State, Timestamp};
+use bessemer_domain::{Command, CommandBody, ErrorKind, Event, State, Timestamp};
 use serde_json::json;
 use uuid::{Uuid, Variant};
 

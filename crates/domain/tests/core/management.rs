@@ -1,13 +1,12 @@
 //! Indicator and virtual media requests, mixed with power requests and plans. Requests run in
 //! order, and no user inherits another user's virtual media.
 
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     BootOnce, IndicatorState, ManagementChange, ManagementRequest, PowerTarget,
 };
 use bessemer_domain::queries::effects::{Effect, waiting_on};
-use bessemer_domain::{CommandBody, Event};
+use bessemer_domain::{CommandBody, ErrorKind, Event};
 
 use crate::world::{Outcome, World, deployment, ipmi_node_id, ramdisk};
 

@@ -1,7 +1,5 @@
 //! The steps of a deployment, which depend only on the request.
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::PlanId;
 use bessemer_domain::model::node::{
@@ -9,6 +7,7 @@ use bessemer_domain::model::node::{
     FieldChange, ImageSpec, KernelAndRamdisk, Plan, PowerState, ProvisionState, RequestedStep,
     Step, StepReport,
 };
+use bessemer_domain::{CommandBody, ErrorKind};
 use serde_json::json;
 use uuid::Uuid;
 

@@ -1,12 +1,11 @@
 //! Port groups, and the ports in them.
 
-use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::{NodeId, NodeName, PortId, PortgroupId};
 use bessemer_domain::model::node::NodeSpec;
 use bessemer_domain::model::port::{LinkKey, PortChange, PortSpec, check_link};
 use bessemer_domain::model::portgroup::PortgroupSpec;
 use bessemer_domain::model::resource::Edit;
-use bessemer_domain::{CommandBody, State, Subject};
+use bessemer_domain::{CommandBody, ErrorKind, State, Subject};
 use serde_json::json;
 use uuid::Uuid;
 

@@ -1,9 +1,8 @@
 //! Port updates.
 
-use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::PortId;
 use bessemer_domain::model::port::{LinkKey, MacAddress, PortChange, PortSpec};
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, ErrorKind, State};
 use serde_json::json;
 use uuid::Uuid;
 

@@ -1,13 +1,12 @@
 //! Power sync: the effects of a conductor polling the power state of its nodes.
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::power::needs_power_sync;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName};
 use bessemer_domain::model::node::{Fault, NodeSpec, PowerState, PowerTarget, Step};
 use bessemer_domain::process::power_sync::PowerSyncSchedule;
 use bessemer_domain::queries::effects::Effect;
+use bessemer_domain::{CommandBody, ErrorKind};
 use uuid::Uuid;
 
 use crate::world::{Outcome, World, deployment, node_id};

@@ -1,10 +1,9 @@
 //! Orders that follow a preview: digests at feature level 6, and typed values from level 7.
 
-use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
 use bessemer_domain::queries::preview::{bind, preview};
-use bessemer_domain::{Command, CommandBody, Event};
+use bessemer_domain::{Command, CommandBody, ErrorKind, Event};
 use serde_json::json;
 use uuid::Uuid;
 

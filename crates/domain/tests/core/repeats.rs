@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::outcome::{OUTCOMES_MAX, RETENTION};
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::FieldChange;
-use bessemer_domain::{Command, CommandBody, State, Timestamp};
+use bessemer_domain::{Command, CommandBody, ErrorKind, State, Timestamp};
 use uuid::Uuid;
 
 use crate::world::{World, node_id};

@@ -1,13 +1,12 @@
 //! Operations on a deployed machine (rescue and service), and holds in the middle of plans.
 
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Fault, FieldChange, PowerState, ProvisionState, RequestedStep,
     Step, StepReport, Verb,
 };
 use bessemer_domain::queries::effects::{Effect, waiting_on};
-use bessemer_domain::{CommandBody, Event};
+use bessemer_domain::{CommandBody, ErrorKind, Event};
 use serde_json::json;
 
 use crate::world::{World, deployment, node_id, plugin_step, ramdisk, requested};

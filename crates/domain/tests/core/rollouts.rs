@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName, RolloutId};
@@ -14,7 +13,7 @@ use bessemer_domain::model::rollout::{
 };
 use bessemer_domain::queries::rollout::waiting_on;
 use bessemer_domain::queries::rollout::{self, due_checks};
-use bessemer_domain::{CommandBody, Event, State, Subject};
+use bessemer_domain::{CommandBody, ErrorKind, Event, State, Subject};
 use proptest::prelude::*;
 use serde_json::json;
 use uuid::Uuid;

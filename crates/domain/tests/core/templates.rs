@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::TemplateId;
 use bessemer_domain::model::node::{RequestedStep, Trait};
 use bessemer_domain::model::template::{TemplateKind, TemplateSpec, add_steps};
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, ErrorKind, State};
 use uuid::Uuid;
 
 use crate::world::{Outcome, World, requested};

@@ -1,10 +1,9 @@
 //! Volume connectors and targets.
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::ErrorKind;
 use bessemer_domain::model::ids::{VolumeConnectorId, VolumeTargetId};
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
+use bessemer_domain::{CommandBody, ErrorKind};
 use serde_json::json;
 use uuid::Uuid;
 

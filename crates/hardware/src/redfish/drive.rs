@@ -10,9 +10,8 @@ use super::answer::Answer;
 use super::resource::Resource;
 use super::service::Service;
 use super::{huawei, task};
-use crate::Reaction;
 use crate::poll::until;
-use crate::{FenceCheck, HardwareError};
+use crate::{FenceCheck, HardwareError, Reaction};
 
 /// How long a BMC may take to show a medium as inserted or gone: Ironic's limit.
 pub(super) const MEDIUM_TIMEOUT: Duration = Duration::from_secs(60);

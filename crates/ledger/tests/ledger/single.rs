@@ -6,9 +6,8 @@ use std::path::Path;
 use crate::fixture::{
     Cluster, command, create_node, describe_node, node_id, register_conductor, until, verify_chain,
 };
-use bessemer_domain::ErrorKind;
 use bessemer_domain::model::node::FieldChange;
-use bessemer_domain::{CommandBody, EventHash, Revision, Subject};
+use bessemer_domain::{CommandBody, ErrorKind, EventHash, Revision, Subject};
 use bessemer_ledger::{OpenError, ProposeError, StoreError};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::Value;

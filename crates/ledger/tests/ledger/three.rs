@@ -5,9 +5,8 @@ use std::time::Duration;
 use crate::fixture::{
     Cluster, LIMIT, create_node, describe_node, node_id, register_conductor, until, verify_chain,
 };
-use bessemer_domain::ErrorKind;
 use bessemer_domain::machine::outcome::RETENTION;
-use bessemer_domain::{Command, Revision, Subject};
+use bessemer_domain::{Command, ErrorKind, Revision, Subject};
 use futures::{StreamExt, TryStreamExt};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::RequestError;
+use bessemer_domain::{CommandBody, RequestError};
 use tokio::time::Instant;
 
 use crate::operations::api::{Api, Freshness, now};

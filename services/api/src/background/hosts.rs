@@ -4,10 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::site::{Host, HostState, SiteCommand};
+use bessemer_domain::{CommandBody, RequestError};
 use bessemer_ledger::{Change, MemberId};
 
 use crate::operations::api::Api;

@@ -6,10 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{NodeId, RolloutId};
 use bessemer_domain::queries::rollout::unread;
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, RequestError, State};
 use bessemer_wire::redact;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;

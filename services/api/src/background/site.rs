@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_access::oidc::Provider;
-use bessemer_domain::RequestError;
-use bessemer_domain::State;
 use bessemer_domain::model::site::{SiteCommand, settings};
+use bessemer_domain::{RequestError, State};
 use bessemer_runtime::telemetry;
 use tokio::time::sleep;
 

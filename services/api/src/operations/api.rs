@@ -10,8 +10,9 @@ use bessemer_access::Guard;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::process::lease::Leases;
-use bessemer_domain::{Accepted, Command, CommandBody, Invalid, State, Timestamp};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{
+    Accepted, Command, CommandBody, ErrorKind, Invalid, RequestError, State, Timestamp,
+};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1;
 use bessemer_runtime::telemetry;

@@ -1,9 +1,8 @@
 //! Requests for a node's BMC that change no state of the cluster. They are relayed to the node's
 //! conductor.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::JsonMap;
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::{Invalid, RequestError, State};
 use bessemer_proto::v1;
 use serde_json::Value;
 

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use bessemer_domain::Invalid;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::{Invalid, RequestError};
 use bessemer_proto::{message, v1};
 use bessemer_runtime::contacts::{self, Contact};
 

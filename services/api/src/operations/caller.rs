@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bessemer_access::{SiteToken, Who};
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::{Cause, Command, CommandBody, Details, Invalid, State, Timestamp};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{
+    Cause, Command, CommandBody, Details, ErrorKind, Invalid, RequestError, State, Timestamp,
+};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::{Mutation, REPEAT_METADATA, v1};
 use bessemer_runtime::trace::Trace;

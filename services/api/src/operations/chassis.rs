@@ -1,9 +1,8 @@
 //! Chassis.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::chassis::ChassisSpec;
 use bessemer_domain::model::resource::Edit;
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::chassis;
 

@@ -2,11 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::site::HostState;
-use bessemer_domain::{CommandBody, Invalid};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{CommandBody, ErrorKind, FeatureLevel, Invalid, RequestError};
 use bessemer_ledger::{Change, MemberId, MemberStatus};
 use bessemer_proto::{message, v1};
 use bessemer_runtime::disk::Space;

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bessemer_access::{Identity, Refusal, Who};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Invalid};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{Command, CommandBody, ErrorKind, FeatureLevel, Invalid, RequestError};
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
 use futures::StreamExt;

@@ -5,11 +5,10 @@ use std::future::ready;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::queries::access::Refusal;
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{ErrorKind, RequestError, State};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1::console_request::Request as ConsoleMessage;
 use bessemer_proto::v1::{ConsoleRequest, ConsoleResponse, OpenConsole};

@@ -5,8 +5,7 @@ use bessemer_domain::model::node::{JsonMap, NodeSpec};
 use bessemer_domain::model::port::identifies;
 use bessemer_domain::model::site::settings;
 use bessemer_domain::queries::lookup::Evidence;
-use bessemer_domain::{CommandBody, Invalid};
-use bessemer_domain::{ErrorCode, RequestError};
+use bessemer_domain::{CommandBody, ErrorCode, Invalid, RequestError};
 use bessemer_proto::v1::LookupRequest;
 use uuid::Uuid;
 

@@ -4,8 +4,7 @@ pub(crate) mod filter;
 mod follow;
 
 use bessemer_access::Who;
-use bessemer_domain::{ErrorKind, RequestError};
-use bessemer_domain::{Invalid, Revision, State};
+use bessemer_domain::{ErrorKind, Invalid, RequestError, Revision, State};
 use bessemer_proto::v1;
 use futures::StreamExt;
 use futures::stream::once;

@@ -1,10 +1,9 @@
 //! The fleet's firmware, and readings on request.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::selector::Selector;
 use bessemer_domain::queries::firmware::{by_model, unusable_baselines};
 use bessemer_domain::queries::mistakes::of_selector;
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::{Invalid, RequestError, State};
 use bessemer_proto::{message, v1};
 use bessemer_wire::firmware::model_to_proto;
 

@@ -1,9 +1,8 @@
 //! Lists and releases the holds of a restore.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::PowerState;
-use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_domain::{CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
 
 use super::api::{Api, Freshness};

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::site::{Site, SiteCommand};
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_wire::{deployment, from_status, time};

@@ -1,9 +1,8 @@
 //! Inspection rules.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::inspection::InspectionRuleSpec;
 use bessemer_domain::model::resource::Edit;
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::inspection_rule;
 

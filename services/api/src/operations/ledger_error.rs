@@ -1,7 +1,6 @@
 //! Maps ledger errors to API failures.
 
-use bessemer_domain::Invalid;
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{ErrorKind, Invalid, RequestError};
 use bessemer_ledger::{
     ChangeError, MemberId, ProposeError, ReadError, SnapshotError, StoreError, WatchError,
 };

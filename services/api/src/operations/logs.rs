@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::operation::{Operation, OperationKind};
-use bessemer_domain::{Invalid, State, Timestamp};
+use bessemer_domain::{Invalid, RequestError, State, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::time;
 use futures::future::join_all;

@@ -4,8 +4,7 @@ use bessemer_domain::model::node::{Node, StepReport, StepStatus, SystemIdentity}
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::queries::lookup::{self, Evidence, Lookup};
-use bessemer_domain::{CommandBody, Invalid, Reason, State};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{CommandBody, ErrorKind, Invalid, Reason, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_runtime::contacts::{self, Contact};
 use sha2::{Digest, Sha256};

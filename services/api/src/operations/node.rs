@@ -19,13 +19,12 @@ mod update;
 mod vif;
 mod watch;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{CommandId, NodeId};
 use bessemer_domain::model::node::{ManagementChange, Node};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::queries::warnings::of_order;
-use bessemer_domain::{CommandBody, State, Subject};
+use bessemer_domain::{CommandBody, RequestError, State, Subject};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_wire::node;

@@ -2,10 +2,9 @@
 
 use std::borrow::Cow;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::port::{Port, PortChange, PortSpec};
 use bessemer_domain::model::resource::{Edit, Spec};
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::{json, port};
 

@@ -3,10 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{NodeId, NodeName};
 use bessemer_domain::model::node::Node;
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::{Invalid, RequestError, State};
 
 /// A node's immutable id, or its current name.
 #[derive(Debug, Clone, PartialEq, Eq)]

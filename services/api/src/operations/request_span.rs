@@ -2,10 +2,9 @@
 
 use std::time::SystemTime;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::process::task::trace_id;
-use bessemer_domain::{Accepted, Command, State, Subject};
+use bessemer_domain::{Accepted, Command, RequestError, State, Subject};
 use bessemer_runtime::telemetry;
 use bessemer_runtime::trace::{Finished, Trace};
 use bessemer_wire::redact;

@@ -1,7 +1,6 @@
 //! Hashes rescue passwords before they are stored.
 
-use bessemer_domain::Invalid;
-use bessemer_domain::RequestError;
+use bessemer_domain::{Invalid, RequestError};
 use sha_crypt::{Algorithm, Params, PasswordHasher, ShaCrypt};
 
 /// Rounds of SHA-512 crypt: four times the default of crypt(3), about ten milliseconds.

@@ -1,11 +1,10 @@
 //! Reads and edits that are common to all spec-only resources.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::machine::Resources;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::resource::{Edit, Resource, Spec};
 use bessemer_domain::queries::access::check_port_change;
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, RequestError, State};
 use prost::Message;
 use uuid::Uuid;
 

@@ -1,6 +1,5 @@
 //! Seals all stored secrets with the newest key.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
@@ -8,7 +7,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::resource::Edit;
-use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_domain::{CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_secrets::{
     KeyRing, has_unsealed_drive, has_unsealed_request, has_unsealed_text, is_partly_unsealed,

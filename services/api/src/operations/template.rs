@@ -1,11 +1,10 @@
 //! Deploy templates and runbooks.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{NodeId, TemplateId};
 use bessemer_domain::model::node::{DeploymentSpec, RequestedStep, Trait};
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec, add_steps};
-use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_domain::{CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::template;
 

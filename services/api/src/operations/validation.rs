@@ -4,7 +4,6 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::machine::rules::identity::check_bmc;
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{
@@ -13,7 +12,7 @@ use bessemer_domain::model::node::{
 use bessemer_domain::model::order::ImageRequest;
 use bessemer_domain::queries::access::{View, check_granted};
 use bessemer_domain::queries::{disks, readiness};
-use bessemer_domain::{Invalid, Reason, State};
+use bessemer_domain::{Invalid, Reason, RequestError, State};
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
 use bessemer_runtime::deadline;

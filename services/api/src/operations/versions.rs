@@ -1,7 +1,6 @@
 //! The progress of an upgrade: the feature level, and the version of each process.
 
-use bessemer_domain::FeatureLevel;
-use bessemer_domain::RequestError;
+use bessemer_domain::{FeatureLevel, RequestError};
 use bessemer_proto::v1;
 use futures::future::join_all;
 

@@ -1,10 +1,9 @@
 //! Volume connectors and targets.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::{CommandBody, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::volume;
 

@@ -8,8 +8,7 @@ use bessemer_domain::model::ids::{NodeId, NodeName};
 use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::resource::{Edit, Resource as StoredResource, Spec};
-use bessemer_domain::{CommandBody, State};
-use bessemer_domain::{ErrorCode, RequestError};
+use bessemer_domain::{CommandBody, ErrorCode, RequestError, State};
 use bessemer_secrets::KeyRing;
 use uuid::Uuid;
 

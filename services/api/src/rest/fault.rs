@@ -6,8 +6,7 @@
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::{Cause, Invalid, Remedy};
-use bessemer_domain::{ErrorCode, RequestError};
+use bessemer_domain::{Cause, ErrorCode, Invalid, Remedy, RequestError};
 use bessemer_runtime::text::mark_empty;
 use serde_json::json;
 

@@ -2,10 +2,9 @@
 
 use super::asked::RequestContext;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{STEP_INTERFACES, Trait};
 use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec};
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::{Invalid, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, open_template};
 use bessemer_wire::step_list::{self, StepList};

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::model::node::{Node, SystemIdentity};
-use bessemer_domain::{ErrorKind, RequestError};
-use bessemer_domain::{Invalid, Reason};
+use bessemer_domain::{ErrorKind, Invalid, Reason, RequestError};
 use bessemer_proto::v1::DescribeVifRequest;
 use bessemer_proto::v1::conductor_bmc_service_client::ConductorBmcServiceClient;
 use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServiceClient;

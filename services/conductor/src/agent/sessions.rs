@@ -11,11 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bessemer_domain::ErrorKind;
-use bessemer_domain::Invalid;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{BootMode, Inventory, Node, OfferedStep};
 use bessemer_domain::process::task::plan_of;
+use bessemer_domain::{ErrorKind, Invalid};
 use bessemer_proto::v1::agent_message::Message as FromAgent;
 use bessemer_proto::v1::agent_session_service_server::AgentSessionService;
 use bessemer_proto::v1::conductor_message::Message as ToAgent;

@@ -4,14 +4,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
     Firmware, FirmwareComponent, HardwareType, JsonMap, Node, ProvisionState,
 };
 use bessemer_domain::model::site::settings::FIRMWARE_INTERVAL;
 use bessemer_domain::process::firmware_sync::{confirms, is_due};
+use bessemer_domain::{CommandBody, RequestError};
 use bessemer_hardware::{self as hardware, Component, HardwareError, Role};
 use bessemer_runtime::chain;
 use bessemer_wire::redact;

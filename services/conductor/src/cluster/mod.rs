@@ -13,8 +13,7 @@ pub(crate) mod replica;
 use std::time::Duration;
 
 use bessemer_access::ClusterChannel as Channel;
-use bessemer_domain::ErrorCode;
-use bessemer_domain::Subject;
+use bessemer_domain::{ErrorCode, Subject};
 use bessemer_proto::v1::event_service_client::EventServiceClient;
 use bessemer_proto::v1::{Event, EventFilter, ListEventsRequest};
 use tonic::Status;

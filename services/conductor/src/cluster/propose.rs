@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use bessemer_domain::model::ids::{CommandId, ConductorId};
-use bessemer_domain::{Command, CommandBody, Invalid, Outcome};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{Command, CommandBody, ErrorKind, Invalid, Outcome, RequestError};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{ProposeRequest, ProposeResponse};
 use tokio::sync::{mpsc, oneshot};

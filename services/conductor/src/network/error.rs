@@ -4,10 +4,9 @@ use std::error::Error;
 use std::path::PathBuf;
 
 use bessemer_access::keystone::LoginError;
-use bessemer_domain::Reason;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::network::Binding;
+use bessemer_domain::{Reason, RequestError};
 use bessemer_runtime::chain;
 use bessemer_runtime::config::ConfigError;
 use reqwest::StatusCode;

@@ -1,9 +1,8 @@
 //! Runs one step, and reports its start and its result.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{StepReport, StepResult};
 use bessemer_domain::queries::effects::Begun;
-use bessemer_domain::{CommandBody, Reason};
+use bessemer_domain::{CommandBody, Reason, RequestError};
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::{self};
 use tracing::Instrument;

@@ -12,12 +12,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::process::lease::OwnLease;
 use bessemer_domain::process::outbox::Notice;
 use bessemer_domain::queries::effects::Touched;
-use bessemer_domain::{Accepted, Command, CommandBody, Outcome, State, Timestamp};
+use bessemer_domain::{Accepted, Command, CommandBody, Outcome, RequestError, State, Timestamp};
 use futures::FutureExt;
 use futures::channel::oneshot;
 

@@ -4,14 +4,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{NodeId, PlanId};
 use bessemer_domain::model::node::{
     Deployment, Inventory, PowerState, Step, StepReport, StepResult, WriteReport,
 };
 use bessemer_domain::process::task::{Start, task_id};
 use bessemer_domain::queries::effects::{Begun, begun};
+use bessemer_domain::{CommandBody, RequestError};
 use futures::future::Either;
 
 use super::Conductor;

@@ -6,12 +6,11 @@ use super::decision::Decision;
 use super::guards::{check_idle, known};
 use crate::machine::rules::identity::other_nodes;
 use crate::machine::{Event, State, Subject};
-use crate::model::RequestError;
 use crate::model::ids::PortId;
 use crate::model::node::likeness;
 use crate::model::node::{Fault, Likeness, Node, NodeSpec, SystemIdentity};
 use crate::model::port::{LinkKey, MacAddress, PortSpec};
-use crate::model::{Cause, Details, Invalid};
+use crate::model::{Cause, Details, Invalid, RequestError};
 
 pub(super) fn decide(
     state: &State,

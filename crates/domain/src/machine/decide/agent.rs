@@ -3,10 +3,9 @@
 use super::decision::Decision;
 use crate::machine::rules::identity::TOKEN_REVOKED;
 use crate::machine::{Event, State, Subject};
-use crate::model::ErrorKind;
 use crate::model::kexec::KexecPhase;
 use crate::model::node::Node;
-use crate::model::{Invalid, Timestamp};
+use crate::model::{ErrorKind, Invalid, Timestamp};
 
 /// The first agent after a boot gets the node's token. A later one must present the token that it
 /// replaces, so other hosts on the provisioning network cannot obtain one.

@@ -2,9 +2,8 @@
 
 use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
-use crate::model::ErrorKind;
 use crate::model::ids::ClusterId;
-use crate::model::{FeatureLevel, Timestamp};
+use crate::model::{ErrorKind, FeatureLevel, Timestamp};
 
 pub(super) fn initialise(
     state: &State,

@@ -2,11 +2,10 @@
 
 use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
-use crate::model::Invalid;
 use crate::model::conductor::{Conductor, PublishTarget, Registration};
 use crate::model::ids::{ConductorId, Incarnation};
 use crate::model::node::Node;
-use crate::model::{ErrorKind, RequestError};
+use crate::model::{ErrorKind, Invalid, RequestError};
 
 pub(super) fn register(
     state: &State,

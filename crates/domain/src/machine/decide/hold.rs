@@ -7,10 +7,9 @@ use super::guards::known;
 use super::stage;
 use crate::machine::rules::hold::WARNING;
 use crate::machine::{CommandBody as Body, Event, ProvisionVerb, State, Subject};
-use crate::model::Cause;
-use crate::model::RequestError;
 use crate::model::ids::NodeId;
 use crate::model::node::{Node, ProvisionState, Trigger, Verb};
+use crate::model::{Cause, RequestError};
 
 /// Rejects an order that would interfere with held work, or destroy data based only on the backup.
 /// The conductor lets a deployment of an unverified node proceed only if the machine is unused.

@@ -1,12 +1,11 @@
 //! Records the phases of a [kexec](crate::model::kexec).
 
 use crate::machine::{Event, State, Subject};
-use crate::model::Invalid;
-use crate::model::RequestError;
 use crate::model::ids::CommandId;
 use crate::model::kexec::KexecPhase;
 use crate::model::node::{Node, ProvisionState, Step};
 use crate::model::order::Terms;
+use crate::model::{Invalid, RequestError};
 
 /// The request for kexec, if `events` order a deployment and the terms or the node ask for it. The
 /// node's request is read only now, so that all steps of the deployment agree on it.

@@ -2,12 +2,11 @@
 
 use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
-use crate::model::Invalid;
-use crate::model::RequestError;
 use crate::model::node::{
     BootInterface, DeployInterface, MANAGEMENT_LIMIT, ManagementChange, ManagementRequest, Node,
     check_boot_url,
 };
+use crate::model::{Invalid, RequestError};
 
 pub(super) fn request(state: &State, node: &Node, change: &ManagementChange) -> Decision {
     super::guards::check_idle(node, change)?;

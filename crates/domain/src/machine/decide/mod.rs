@@ -50,12 +50,15 @@ mod volume;
 
 use self::decision::Decision;
 use crate::machine::{Command, State};
-use crate::model::Cause;
-use crate::model::RequestError;
 use crate::model::order::Terms;
+use crate::model::{Cause, RequestError};
 
 /// Decides a command without changing the state.
 pub(crate) fn decide(state: &State, command: &Command) -> Decision {
+    run_stages(state, command).map_err(RequestError::decided)
+}
+
+fn run_stages(state: &State, command: &Command) -> Decision {
     let no_terms = Terms::default();
     let terms = command.body.terms().unwrap_or(&no_terms);
     let terms = &tenure::terms_of(state, command.body.order(), terms);

@@ -10,8 +10,7 @@ use crate::model::ids::{NodeId, NodeName, PortId};
 use crate::model::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
 use crate::model::order::Terms;
 use crate::model::port::{MacAddress, PortSpec};
-use crate::model::{Cause, HAS_ALLOCATION, Invalid, Timestamp};
-use crate::model::{ErrorKind, RequestError};
+use crate::model::{Cause, ErrorKind, HAS_ALLOCATION, Invalid, RequestError, Timestamp};
 
 pub(super) fn create(
     state: &State,

@@ -6,14 +6,13 @@ use std::time::Duration;
 use super::decision::Decision;
 use crate::machine::rules::identity::{completed_identity, describe_change};
 use crate::machine::{Event, State, Subject};
-use crate::model::Topic;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{Disk, Likeness, Node, StepStatus, SystemIdentity, likeness};
 use crate::model::observation::Observation;
 use crate::model::survey::identity::{Recognized, recognize};
 use crate::model::survey::{Assignment, Survey};
 use crate::model::tenure::{Item, Tenure};
-use crate::model::{ErrorKind, RequestError};
+use crate::model::{ErrorKind, RequestError, Topic};
 
 pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> Decision {
     let parts = state.parts(node.id);

@@ -4,11 +4,10 @@ use super::decision::Decision;
 use super::guards::check_idle;
 use crate::machine::rules::observe_only::{FIELD, own_setting};
 use crate::machine::{CommandBody, Event, State, Subject};
-use crate::model::Invalid;
-use crate::model::RequestError;
 use crate::model::node::{Node, NodeSpec, Plan, PlanKind, ProvisionState, Trigger};
 use crate::model::site::SiteCommand;
 use crate::model::site::settings::OBSERVE_ONLY;
+use crate::model::{Invalid, RequestError};
 
 pub(super) fn check(
     state: &State,

@@ -3,10 +3,9 @@
 use super::decision::Decision;
 use super::guards::known;
 use crate::machine::{Event, State, Subject};
-use crate::model::RequestError;
 use crate::model::ids::{NodeId, PortId, PortgroupId};
 use crate::model::port::{Port, PortChange, PortSpec};
-use crate::model::{Invalid, json_limits};
+use crate::model::{Invalid, RequestError, json_limits};
 
 pub(super) fn create(state: &State, id: PortId, spec: &PortSpec) -> Decision {
     known(state, spec.node)?;

@@ -4,12 +4,11 @@ use super::decision::Decision;
 use super::guards::known;
 use super::port::members;
 use crate::machine::{Event, State, Subject};
-use crate::model::Invalid;
-use crate::model::RequestError;
 use crate::model::ids::PortgroupId;
 use crate::model::port::PortSpec;
 use crate::model::portgroup::PortgroupSpec;
 use crate::model::resource::Edit;
+use crate::model::{Invalid, RequestError};
 
 pub(super) fn decide(state: &State, edit: &Edit<PortgroupSpec>) -> Decision {
     if !state.portgroups.check(edit)? {

@@ -6,12 +6,11 @@ use std::time::Duration;
 use super::decision::Decision;
 use crate::machine::rules::power::{is_power_change, needs_power_sync};
 use crate::machine::{Event, State, Subject};
-use crate::model::RequestError;
 use crate::model::node::{
     BootOnce, Fault, Node, NodeSpec, POWER_CHANGE_LIMIT, PowerCause, PowerRequest, PowerState,
     PowerTarget,
 };
-use crate::model::{Invalid, Timestamp};
+use crate::model::{Invalid, RequestError, Timestamp};
 
 /// The longest timeout allowed for a power change: one day.
 const LIMIT_SECONDS_MAX: u32 = 24 * 60 * 60;

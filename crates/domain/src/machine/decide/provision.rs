@@ -6,7 +6,6 @@ use super::decision::Decision;
 use super::node::refuse_protected;
 use crate::machine::rules::cleaning::{interface_of, is_cleaned};
 use crate::machine::{Command, Event, ProvisionVerb, State, Subject};
-use crate::model::Invalid;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{
     DeployInterface, Deployment, DeploymentSpec, Node, NodeSpec, POWER_CHANGE_LIMIT, Plan,
@@ -14,7 +13,7 @@ use crate::model::node::{
     check_service_steps,
 };
 use crate::model::order::Terms;
-use crate::model::{ErrorKind, RequestError};
+use crate::model::{ErrorKind, Invalid, RequestError};
 
 pub(super) fn decide(
     state: &State,

@@ -2,10 +2,9 @@
 //! are Ironic's.
 
 use crate::machine::State;
-use crate::model::Invalid;
-use crate::model::RequestError;
 use crate::model::ids::NodeId;
 use crate::model::node::{Node, NodeSpec, ProvisionState, TRAITS_MAX};
+use crate::model::{Invalid, RequestError};
 
 /// The maximum number of ancestors of a node.
 const DEPTH_MAX: usize = 8;

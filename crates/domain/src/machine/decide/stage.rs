@@ -6,12 +6,11 @@
 use super::decision::Decision;
 use super::provision::deployment_for;
 use crate::machine::{Command, Event, State, Subject};
-use crate::model::ErrorKind;
-use crate::model::Invalid;
 use crate::model::node::{
     DeployInterface, DeploymentSpec, ImageDownloadSource, Node, Plan, ProvisionState, StagedImage,
     Trigger,
 };
+use crate::model::{ErrorKind, Invalid};
 
 const VERB: &str = "stage";
 

@@ -21,8 +21,7 @@ use crate::model::node::{
 };
 use crate::model::observation::{NO_BOOT_REPORT, NOT_VERIFIED};
 use crate::model::progress::Checkpoint;
-use crate::model::{ErrorKind, RequestError};
-use crate::model::{Problem, Reason};
+use crate::model::{ErrorKind, Problem, Reason, RequestError};
 
 pub(super) fn report(
     state: &State,

@@ -6,8 +6,7 @@ use crate::machine::rules::expectation;
 use crate::machine::{CommandBody, Event, State, Subject};
 use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node};
 use crate::model::order::{AllocationCondition, Content, Terms};
-use crate::model::{Cause, Topic};
-use crate::model::{ErrorKind, RequestError};
+use crate::model::{Cause, ErrorKind, RequestError, Topic};
 
 /// Refuses an order whose node does not have the allocation that its terms ask for.
 pub(super) fn check_allocation(

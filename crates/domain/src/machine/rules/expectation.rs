@@ -4,10 +4,9 @@ use super::cleaning::is_cleaned;
 use super::network::add_network_steps;
 use super::previewed_work::signature;
 use crate::machine::{Event, State, Subject};
-use crate::model::RequestError;
 use crate::model::node::{Node, Plan, PlanKind};
 use crate::model::order::{Expectation, ExpectedDisks, ExpectedMachine, ExpectedOccupant};
-use crate::model::{Cause, Invalid, Topic};
+use crate::model::{Cause, Invalid, RequestError, Topic};
 
 /// The running plan, and the one that follows it without another order.
 pub(crate) fn plans_of(state: &State, node: &Node) -> Vec<Plan> {

@@ -3,11 +3,10 @@
 use serde_json::Value;
 
 use crate::machine::State;
-use crate::model::RequestError;
 use crate::model::json::{parse_bool, text_of};
 use crate::model::node::{Node, NodeSpec};
 use crate::model::site::settings::OBSERVE_ONLY;
-use crate::model::{Cause, Invalid};
+use crate::model::{Cause, Invalid, RequestError};
 
 /// The key in `driver_info`.
 pub const KEY: &str = "observe_only";

@@ -2,8 +2,7 @@
 //!
 //! Events store its text in `AllocationOutcome`, so the wording never changes.
 
-use crate::model::RequestError;
-use crate::model::{Cause, Details, Invalid};
+use crate::model::{Cause, Details, Invalid, RequestError};
 
 const FIELD: &str = "condition";
 

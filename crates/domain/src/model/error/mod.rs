@@ -109,8 +109,10 @@ impl RequestError {
     /// Whether the site's state forbids a well-formed request, so that it may be accepted later.
     #[must_use]
     pub fn is_due_to_state(&self) -> bool {
-        let is_missing = matches!(self.kind(), ErrorKind::NotFound { .. });
-        self.is_decided || self.details.is_some() || is_missing
+        use Category::{Aborted, AlreadyExists, FailedPrecondition, NotFound};
+        let is_of_state =
+            matches!(self.category(), Aborted | AlreadyExists | FailedPrecondition | NotFound);
+        self.is_decided || self.details.is_some() || (is_of_state && self.code().is_some())
     }
 
     /// The stable reason. `None` for another service's error.

@@ -15,9 +15,8 @@ use imbl::{OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::model::RequestError;
 use crate::model::ids::{NodeId, PlanId, RolloutId};
-use crate::model::{Cause, Invalid, Timestamp};
+use crate::model::{Cause, Invalid, RequestError, Timestamp};
 
 pub use schedule::{Group, KeyLimit, RolloutOptions, Schedule, Turns};
 pub use spec::{HealthCheck, HealthCheckKind, IN_FLIGHT_MAX, Limits, NODES_MAX, RolloutSpec};

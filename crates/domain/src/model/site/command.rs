@@ -6,8 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::{Credential, Grant, HostState, Issuer, Phase, Reboot, Service, Site};
-use crate::model::RequestError;
-use crate::model::Timestamp;
+use crate::model::{RequestError, Timestamp};
 
 /// A change of the site. `members` are the ids of the Raft members, which the state does not hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

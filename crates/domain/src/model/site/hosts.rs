@@ -6,9 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::{Site, Token};
-use crate::model::RequestError;
 use crate::model::ids::Incarnation;
-use crate::model::{Cause, Invalid, Timestamp};
+use crate::model::{Cause, Invalid, RequestError, Timestamp};
 
 /// The number of hosts that run each optional service.
 pub const SLOTS: usize = 3;

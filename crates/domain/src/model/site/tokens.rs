@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{JoinToken, Site};
-use crate::model::RequestError;
-use crate::model::{Invalid, Timestamp};
+use crate::model::{Invalid, RequestError, Timestamp};
 
 /// The shortest prefix of a hash that selects a token.
 const ID_DIGITS_MIN: usize = 8;

@@ -5,7 +5,6 @@ use super::{
     check_replacement, denied, grants, is_seen,
 };
 use crate::machine::{CommandBody, ProvisionVerb, State};
-use crate::model::RequestError;
 use crate::model::ids::NodeId;
 use crate::model::network::is_network_key;
 use crate::model::node::{
@@ -14,7 +13,7 @@ use crate::model::node::{
 };
 use crate::model::order::PRIVATE_PARTS;
 use crate::model::tenure::Item;
-use crate::model::{Cause, Invalid};
+use crate::model::{Cause, Invalid, RequestError};
 
 pub(super) const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
 

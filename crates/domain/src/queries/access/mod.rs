@@ -13,10 +13,9 @@ pub use self::hardware::{check_enrollment, check_port_change};
 pub use self::view::View;
 use crate::machine::State;
 use crate::machine::rules::network::isolation::may_be_on_service_network;
-use crate::model::RequestError;
 use crate::model::node::{Node, ProvisionState};
 use crate::model::tenure::Item;
-use crate::model::{Cause, Invalid};
+use crate::model::{Cause, Invalid, RequestError};
 
 /// Why a project may not give a command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -55,8 +54,9 @@ impl From<Refusal> for RequestError {
             Refusal::Denied { project, action, .. } => {
                 Self::denied_to_project(&project, &action, message)
             }
-            Refusal::Held { project, .. } => Self::denied_to_project(&project, "change", message)
-                .because(crate::Cause::RestoreHold),
+            Refusal::Held { project, .. } => {
+                Self::denied_to_project(&project, "change", message).because(Cause::RestoreHold)
+            }
             Refusal::Rejected(error) => error,
         }
     }

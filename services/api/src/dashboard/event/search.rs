@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::RequestError;
-use bessemer_domain::{EventRecord, Invalid, Revision, State, Subject};
+use bessemer_domain::{EventRecord, Invalid, RequestError, Revision, State, Subject};
 use bessemer_ledger::{Ledger, StoredEvent};
 
 use super::Fields;

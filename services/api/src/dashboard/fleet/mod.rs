@@ -14,9 +14,8 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{Html, IntoResponse, Response};
 use bessemer_access::Who;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{Node, ProvisionState};
-use bessemer_domain::{State as ClusterState, Tip};
+use bessemer_domain::{RequestError, State as ClusterState, Tip};
 use maud::{Markup, html};
 use serde::Deserialize;
 

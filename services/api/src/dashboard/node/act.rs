@@ -5,9 +5,8 @@ use axum::Form;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use bessemer_access::Who;
-use bessemer_domain::Invalid;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{JsonMap, Verb};
+use bessemer_domain::{Invalid, RequestError};
 use bessemer_proto::v1;
 
 use super::form::{self, Fields};

@@ -5,9 +5,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
-use bessemer_domain::ErrorCode;
-use bessemer_domain::Reason;
 use bessemer_domain::model::node::HardwareType;
+use bessemer_domain::{ErrorCode, Reason};
 use bessemer_proto::v1;
 
 use super::edit::{Fields, page};

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::allocation::{Allocation, CANDIDATE_NODES_MAX, GROUP_SIZE_MAX};
 use bessemer_domain::model::ids::AllocationId;
-use bessemer_domain::{CommandBody, Invalid, State, Subject};
+use bessemer_domain::{CommandBody, Invalid, RequestError, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::allocation;
 use uuid::Uuid;

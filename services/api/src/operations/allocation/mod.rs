@@ -2,11 +2,10 @@
 
 mod group;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::allocation::{Allocation, CANDIDATE_NODES_MAX};
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::order::Terms;
-use bessemer_domain::{Cause, CommandBody, Invalid, State, Subject};
+use bessemer_domain::{Cause, CommandBody, Invalid, RequestError, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::allocation;
 

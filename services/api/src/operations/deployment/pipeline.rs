@@ -1,9 +1,8 @@
 //! Turns a requested deployment into a checked one, and binds it to its content.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, ImageChecksum, Node};
 use bessemer_domain::model::order::{Content, Terms};
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::{Invalid, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::deployment::spec_from_proto;
 

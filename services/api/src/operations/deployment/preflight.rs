@@ -2,7 +2,6 @@
 //!
 //! The conductor repeats these checks when the work starts, with the image prepared.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::machine::rules::network;
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::ids::PlanId;
@@ -11,7 +10,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::queries::disks::Destination;
 use bessemer_domain::queries::readiness::{self, Ramdisks};
-use bessemer_domain::{Details, Invalid, Reason, State};
+use bessemer_domain::{Details, Invalid, Reason, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::deployment::image_spec_to_proto;
 use bessemer_wire::machine::{image_boot_from_proto, ramdisks_from_proto};

@@ -1,13 +1,12 @@
 //! Completes a requested deployment: image names, Glance's metadata, and the site's defaults.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, ImageType,
     Node, glance_image,
 };
 use bessemer_domain::model::order::{Content, ImageRequest};
 use bessemer_domain::model::site::settings;
-use bessemer_domain::{Invalid, Remedy};
+use bessemer_domain::{Invalid, Remedy, RequestError};
 use bessemer_proto::v1;
 use bessemer_wire::{deployment, source_access};
 

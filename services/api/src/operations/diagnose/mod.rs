@@ -19,9 +19,8 @@ mod site;
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
-use bessemer_domain::State;
 use bessemer_domain::model::site::HostState;
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{ErrorKind, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, unusable_keys};
 use futures::future::join_all;

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeName;
 use bessemer_domain::model::node::{HardwareType, SystemIdentity};
 use bessemer_domain::model::port::identifies;
-use bessemer_domain::{Cause, Invalid};
+use bessemer_domain::{Cause, Invalid, RequestError};
 use bessemer_proto::v1;
 use bessemer_wire::json;
 use bessemer_wire::spec::node_name_for;

@@ -5,12 +5,11 @@ mod existing;
 
 use std::collections::{HashMap, HashSet};
 
-use bessemer_domain::RequestError;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{HardwareType, Node, ProvisionState};
 use bessemer_domain::model::port::{LinkKey, MacAddress, PortChange};
-use bessemer_domain::{Command, CommandBody, Invalid, State};
+use bessemer_domain::{Command, CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::{json, port, spec};
 use futures::future::join_all;

@@ -2,8 +2,7 @@
 
 use std::collections::HashSet;
 
-use bessemer_domain::{ErrorKind, RequestError};
-use bessemer_domain::{Event, EventRecord, Invalid, State, Subject};
+use bessemer_domain::{ErrorKind, Event, EventRecord, Invalid, RequestError, State, Subject};
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
 use bessemer_wire::event;

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::{ErrorKind, RequestError};
-use bessemer_domain::{Revision, Subject, Tip};
+use bessemer_domain::{ErrorKind, RequestError, Revision, Subject, Tip};
 use bessemer_ledger::{Ledger, StoredEvent};
 use bessemer_proto::v1;
 use futures::stream::{BoxStream, try_unfold, unfold};

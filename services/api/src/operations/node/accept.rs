@@ -1,7 +1,6 @@
 //! Accepts a replaced board.
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::RequestError;
+use bessemer_domain::{CommandBody, RequestError};
 use bessemer_proto::v1;
 
 use super::create::ports;

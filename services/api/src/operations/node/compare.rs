@@ -1,9 +1,8 @@
 //! Compares what a client has with a node's stored values, secrets included.
 
-use bessemer_domain::Invalid;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{Deployment, ImageChecksum, JsonMap, Node};
 use bessemer_domain::queries::comparison::{Policy, Request, Verdict, compare};
+use bessemer_domain::{Invalid, RequestError};
 use bessemer_proto::v1;
 use bessemer_secrets::{Section, node_values, opened_drive};
 use bessemer_wire::{json, mask, user_data};

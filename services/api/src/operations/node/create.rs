@@ -1,12 +1,11 @@
 //! Creates a node, with the site's defaults.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::{NodeId, PortId};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::site::settings;
 use bessemer_domain::queries::access::check_enrollment;
-use bessemer_domain::{CommandBody, Invalid, Subject};
+use bessemer_domain::{CommandBody, Invalid, RequestError, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::spec;
 use uuid::Uuid;

@@ -1,6 +1,5 @@
 //! The operations that give a node a deployment.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::tenancy::Derivation;
 use bessemer_domain::model::node::{DeploymentSpec, Node, PlanKind, ProvisionState};
@@ -10,7 +9,7 @@ use bessemer_domain::queries::access::check_instance;
 use bessemer_domain::queries::disks::{Destination, check_installer_disk};
 use bessemer_domain::queries::preview::preview;
 use bessemer_domain::queries::warnings::of_installer_disk;
-use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_domain::{CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_wire::source_request;

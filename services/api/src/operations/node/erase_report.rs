@@ -1,9 +1,8 @@
 //! Reads a node's erase reports: the last from the state, and earlier ones from the history.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::erasure::ChainedReport;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::{Revision, Subject};
+use bessemer_domain::{RequestError, Revision, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::erasure;
 

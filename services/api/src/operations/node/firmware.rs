@@ -1,8 +1,7 @@
 //! The firmware that a node's BMC last reported. The event has the whole report.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::{Firmware, Node};
-use bessemer_domain::{Event, Revision, Subject, Timestamp};
+use bessemer_domain::{Event, RequestError, Revision, Subject, Timestamp};
 use bessemer_ledger::StoreError;
 
 use crate::operations::api::Api;

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::RequestError;
-use bessemer_domain::{CommandBody, Invalid};
+use bessemer_domain::{CommandBody, Invalid, RequestError};
 use bessemer_proto::{message, v1};
 use bessemer_wire::spec;
 

@@ -1,13 +1,12 @@
 //! Pages and selections of nodes.
 
 use bessemer_access::Who;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::selector::{NodeKey, Selector};
 use bessemer_domain::queries::mistakes::{check_selector, of_selector};
 use bessemer_domain::queries::selection::Impact;
-use bessemer_domain::{Cause, Invalid, State};
+use bessemer_domain::{Cause, Invalid, RequestError, State};
 use bessemer_proto::{message, v1};
 use bessemer_secrets::has_unsealed;
 use bessemer_wire::filter;

@@ -4,8 +4,7 @@ use bessemer_access::Who;
 use bessemer_domain::migrate::past::{self, Hashed, History, Past};
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::ProvisionState;
-use bessemer_domain::{ErrorKind, RequestError};
-use bessemer_domain::{Invalid, Reason, Revision, State, Subject};
+use bessemer_domain::{ErrorKind, Invalid, Reason, RequestError, Revision, State, Subject};
 use bessemer_proto::v1;
 
 use crate::operations::api::{Api, Freshness};

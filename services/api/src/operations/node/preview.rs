@@ -1,6 +1,5 @@
 //! Previews an order.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::machine::rules::identity::{describe_change, describe_unknown};
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{Likeness, PlanKind, likeness};
@@ -10,7 +9,7 @@ use bessemer_domain::queries::kexec::{Start, firmware_note};
 use bessemer_domain::queries::preview::{Preview, are_facts_of, bind, preview};
 use bessemer_domain::queries::readiness;
 use bessemer_domain::queries::warnings::of_login;
-use bessemer_domain::{Cause, CommandBody, Invalid, Reason, State};
+use bessemer_domain::{Cause, CommandBody, Invalid, Reason, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_runtime::deadline;
 use bessemer_wire::boot_report::{lacks_cloud_init, unread_drive};

@@ -1,7 +1,6 @@
 //! Reads nodes.
 
-use bessemer_domain::RequestError;
-use bessemer_domain::State;
+use bessemer_domain::{RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::redact;
 

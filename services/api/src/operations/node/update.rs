@@ -5,8 +5,7 @@ use std::sync::Arc;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{FieldChange, Node, NodeSpec};
 use bessemer_domain::model::order::Terms;
-use bessemer_domain::{CommandBody, State};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{CommandBody, ErrorKind, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::spec;
 

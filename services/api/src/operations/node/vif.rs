@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::machine::Resources;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::network::{Backend, Vif};
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::resource::Spec;
-use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_domain::{CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
 use uuid::Uuid;
 

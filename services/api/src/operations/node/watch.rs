@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_access::Who;
-use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
-use bessemer_domain::{Revision, State, Subject};
+use bessemer_domain::{RequestError, Revision, State, Subject};
 use bessemer_ledger::StoreError;
 use bessemer_proto::v1;
 use futures::StreamExt;

@@ -5,8 +5,7 @@ use std::collections::HashMap;
 
 use bessemer_domain::model::ids::NodeId;
 
-use bessemer_domain::RequestError;
-use bessemer_domain::{Event, Revision, State, Subject};
+use bessemer_domain::{Event, RequestError, Revision, State, Subject};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1;
 

@@ -17,8 +17,9 @@ use bessemer_domain::model::selector::{Field, Selector};
 use bessemer_domain::queries::kexec::{FirmwareBoot, Start};
 use bessemer_domain::queries::preview::preview_turn;
 use bessemer_domain::queries::rollout::restarts;
-use bessemer_domain::{Accepted, Cause, CommandBody, Details, Invalid, State, Subject};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{
+    Accepted, Cause, CommandBody, Details, ErrorKind, Invalid, RequestError, State, Subject,
+};
 use bessemer_proto::{message, v1};
 use bessemer_wire::rollout;
 use uuid::Uuid;

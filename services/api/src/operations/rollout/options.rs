@@ -2,11 +2,10 @@
 
 use std::time::SystemTime;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::baseline::{Baseline, Drift};
 use bessemer_domain::model::rollout::{KeyLimit, Rollout, RolloutOptions, Standing};
 use bessemer_domain::queries::rollout::edited_runbooks;
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::{Invalid, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::{quantity, time};
 

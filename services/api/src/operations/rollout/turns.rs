@@ -1,9 +1,8 @@
 //! Releases and skips single nodes of a rollout.
 
-use bessemer_domain::RequestError;
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::{NodeId, RolloutId};
-use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_domain::{CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::rollout;
 

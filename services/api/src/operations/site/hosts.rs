@@ -9,8 +9,7 @@ use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::site::{
     Host, HostState, Issuer, Service, Site, SiteCommand, ports, settings,
 };
-use bessemer_domain::{CommandBody, Invalid};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{CommandBody, ErrorKind, Invalid, RequestError};
 use bessemer_proto::{message, v1};
 use futures::future::join_all;
 

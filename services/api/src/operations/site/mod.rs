@@ -13,9 +13,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::site::{Site, SiteCommand};
-use bessemer_domain::{CommandBody, Invalid};
+use bessemer_domain::{CommandBody, Invalid, RequestError};
 
 pub(crate) use self::tokens::LedgerRules;
 use super::api::{Api, Freshness};

@@ -4,8 +4,7 @@ use bessemer_domain::model::conductor::Conductor;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::node::{Node, StepStatus};
 use bessemer_domain::model::site::{Host, HostState, Reboot, Service, SiteCommand, settings};
-use bessemer_domain::{Cause, Invalid, State, Timestamp};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{Cause, ErrorKind, Invalid, RequestError, State, Timestamp};
 use bessemer_proto::{message, v1};
 
 use super::FREE_BYTES_MIN;

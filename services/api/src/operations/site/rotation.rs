@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bessemer_access::Who;
-use bessemer_domain::Invalid;
 use bessemer_domain::model::site::{
     Credential, Host, HostState, Phase, Rotation, Site, SiteCommand,
 };
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{ErrorKind, Invalid, RequestError};
 use bessemer_proto::{message, v1};
 
 use super::hosts::no_hosts;

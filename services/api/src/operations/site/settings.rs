@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use bessemer_domain::RequestError;
 use bessemer_domain::model::node::ImageDownloadSource;
 use bessemer_domain::model::site::settings::{self, Definition, Key};
 use bessemer_domain::model::site::{Site, SiteCommand, Source};
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::{Invalid, RequestError, State};
 use bessemer_proto::{message, v1};
 use futures::future::try_join_all;
 

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bessemer_access::{Identity, InvalidIdentity, RuleSource, SiteRules, TokenEntry};
 use bessemer_domain::model::site::{Grant, JoinToken, Site, SiteCommand, Token};
-use bessemer_domain::{ErrorKind, RequestError};
-use bessemer_domain::{Invalid, Timestamp};
+use bessemer_domain::{ErrorKind, Invalid, RequestError, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::time;
 use futures::future::BoxFuture;

@@ -2,9 +2,8 @@
 //! with that id.
 
 use axum::http::StatusCode;
-use bessemer_domain::ErrorCode;
 use bessemer_domain::model::ids::{AllocationId, NodeId};
-use bessemer_domain::{Cause, CommandBody, Invalid, State};
+use bessemer_domain::{Cause, CommandBody, ErrorCode, Invalid, State};
 use bessemer_proto::v1;
 use serde_json::Value;
 use uuid::Uuid;

@@ -4,8 +4,7 @@
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{JsonMap, Node};
-use bessemer_domain::{CommandBody, State};
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{CommandBody, ErrorKind, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::mask::MASK;
 use prost_types::FieldMask;

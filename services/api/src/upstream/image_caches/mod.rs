@@ -8,10 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_access::ClusterChannel as Channel;
-use bessemer_domain::Invalid;
 use bessemer_domain::model::site::Site;
 use bessemer_domain::process::rendezvous::preference;
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{ErrorKind, Invalid, RequestError};
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;

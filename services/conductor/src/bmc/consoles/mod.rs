@@ -12,9 +12,8 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::{ErrorKind, RequestError};
+use bessemer_domain::{ErrorKind, RequestError, State};
 use bessemer_hardware::SerialConsole;
 use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleService;
 use bessemer_proto::v1::console_request::Request as ConsoleInput;

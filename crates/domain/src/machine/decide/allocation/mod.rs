@@ -20,8 +20,7 @@ use crate::model::allocation::{
 use crate::model::ids::{AllocationId, NodeId, NodeName};
 use crate::model::json::JsonMap;
 use crate::model::node::{Node, ProvisionState};
-use crate::model::{Cause, Details, HAS_ALLOCATION, Invalid, Timestamp};
-use crate::model::{ErrorKind, RequestError};
+use crate::model::{Cause, Details, ErrorKind, HAS_ALLOCATION, Invalid, RequestError, Timestamp};
 
 const FAILED_PER_PROJECT_MAX: usize = 100;
 

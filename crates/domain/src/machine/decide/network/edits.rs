@@ -1,11 +1,10 @@
 //! The rules for changing a node or port while the node's ports are managed.
 
 use crate::machine::{Event, State, Subject};
-use crate::model::Invalid;
-use crate::model::RequestError;
 use crate::model::network::{Backend, Link, Network, SWITCHPORT, Switchport};
 use crate::model::node::{Node, NodeSpec, PlanKind, ProvisionState};
 use crate::model::port::PortSpec;
+use crate::model::{Invalid, RequestError};
 
 /// Rejects the changes in `events` that would break a running plan or a tenant's system.
 pub(in crate::machine::decide) fn check_edits(

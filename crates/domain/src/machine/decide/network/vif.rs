@@ -3,10 +3,9 @@
 use super::edits::check_no_plan;
 use crate::machine::decide::decision::Decision;
 use crate::machine::{Event, State, Subject};
-use crate::model::ErrorKind;
-use crate::model::Invalid;
 use crate::model::network::{Backend, Vif};
 use crate::model::node::Node;
+use crate::model::{ErrorKind, Invalid};
 
 /// Puts the VIF on the port or port group that it names, or else on the most suitable free one.
 pub(in crate::machine::decide) fn attach(

@@ -23,8 +23,7 @@ use crate::model::rollout::{
     HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
     Standing,
 };
-use crate::model::{Cause, Invalid};
-use crate::model::{ErrorKind, RequestError};
+use crate::model::{Cause, ErrorKind, Invalid, RequestError};
 
 /// The number of ended rollouts kept in the state. The event history keeps all.
 const ENDED_MAX: usize = 20;

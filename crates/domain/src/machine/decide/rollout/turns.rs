@@ -4,10 +4,9 @@ use super::known_rollout;
 use crate::machine::decide::decision::Decision;
 use crate::machine::rules::rollout::{label_of, stages};
 use crate::machine::{Event, State, Subject};
-use crate::model::ErrorKind;
-use crate::model::Invalid;
 use crate::model::ids::{NodeId, RolloutId};
 use crate::model::rollout::{Rollout, Stage};
+use crate::model::{ErrorKind, Invalid};
 
 fn stage_of(state: &State, rollout: &Rollout, node: NodeId) -> Result<Stage, Invalid> {
     let found = stages(state, rollout).find(|it| it.0 == node).map(|it| it.1);

@@ -11,12 +11,11 @@
 //! | a project's console, medium or adoption | it is refused |
 
 use crate::machine::State;
-use crate::model::Cause;
-use crate::model::RequestError;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{DeploymentSpec, Node, Plan, PlanKind, ProvisionState};
 use crate::model::order::Terms;
 use crate::model::tenure::{Item, Label, Party, Tenure};
+use crate::model::{Cause, RequestError};
 
 /// An owner gets the site's data with the machine, as it gets the site's deployment.
 fn is_foreign(data: &Tenure, user: &Tenure) -> bool {
