@@ -54,7 +54,7 @@ fn expected(need: Need, who: Option<&Identity>) -> Result<(), Code> {
         (Need::Nothing, _) => Ok(()),
         (Need::One { .. }, None) => Err(Code::Unauthenticated),
         (Need::One { roles, by_project }, Some(identity)) => {
-            let has_role = roles.contains(&identity.role);
+            let has_role = roles.contains(&identity.role.calls_as());
             let is_free = identity.project.is_none() || by_project;
             if has_role && is_free { Ok(()) } else { Err(Code::PermissionDenied) }
         }
