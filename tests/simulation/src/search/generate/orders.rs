@@ -201,21 +201,34 @@ pub(super) fn create_rollout(run: &mut Run) {
     options
         .key_limits
         .extend(run.chance(50).then(|| KeyLimit::new(NodeKey::Field(Field::Owner), 1)));
+    let mut has_baseline = false;
     if let CommandBody::CreateRollout { spec, .. } = &mut body
-        && run.chance(50)
+        && run.chance(60)
     {
+        has_baseline = run.chance(60);
+        let mut step = json!({"step": "reboot", "priority": 50});
+        if has_baseline {
+            // A node without drift gets a turn only if its next reading differs.
+            super::reports::report_turbo(run, Some("Enabled"));
+            step["step"] = "bios.apply_configuration".into();
+            step["args"] = json!({"settings": [{"name": "ProcTurboMode", "value": "Enabled"}]});
+        }
         let traits = run.state.nodes().flat_map(|node| &node.spec.traits);
         let runbook = json!({
             "kind": "runbook",
             "name": "CUSTOM_RESTART",
             "traits": Vec::from_iter(traits),
-            "steps": [{"step": "reboot", "priority": 50}],
+            "steps": [step],
         });
         options.runbooks.extend(serde_json::from_value(runbook).ok());
         **spec = RolloutSpec::for_runbooks(None, spec.limits, spec.health_check.clone());
     }
     let terms = Terms { rollout: Some(Box::new(options)), ..Terms::default() };
     run.request(bound(body, terms));
+    if has_baseline {
+        let turbo = run.pick(&["Enabled", "Disabled", "Disabled"]);
+        super::reports::report_turbo(run, Some(turbo));
+    }
 }
 
 pub(super) fn release_turn(run: &mut Run) {

@@ -134,12 +134,19 @@ pub(super) fn sync_health(run: &mut Run) {
 }
 
 pub(super) fn sync_firmware(run: &mut Run) {
+    let turbo = run.pick(&[Some("Enabled"), Some("Disabled"), None]);
+    report_turbo(run, turbo);
+}
+
+/// Reports a reading with this value of a BIOS setting, or an unchanged one.
+pub(super) fn report_turbo(run: &mut Run, turbo: Option<&str>) {
     let Some(node) = run.node() else { return };
     let (conductor, incarnation) = owner(run, &node);
-    let mut firmware = Box::<Firmware>::default();
-    firmware.bios.insert("ProcTurboMode".to_owned(), run.pick(&["Enabled", "Disabled"]).into());
+    let firmware = turbo.map(|value| {
+        let bios = [("ProcTurboMode".to_owned(), value.into())].into_iter().collect();
+        Box::new(Firmware { bios, ..Firmware::default() })
+    });
     let recorded = node.firmware.filter(|_| run.chance(90));
-    let firmware = run.chance(70).then_some(firmware);
     run.report(CommandBody::SyncFirmware {
         node: node.id,
         conductor,
