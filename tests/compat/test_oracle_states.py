@@ -5,6 +5,7 @@ import tempfile
 from pathlib import Path
 
 from harness.compare import regressions
+from harness.old_layout import in_old_layout
 from harness.releases import BIN, FROZEN, ReleaseCase, before, decompress, read_json
 from samples import oracle
 from test_conversion import LEVEL
@@ -22,11 +23,19 @@ def reported(directory, entry):
     return {event["data"]["change"]["key"] for event in events if event["type"] == "cluster.site_changed"}
 
 
+def is_empty(value):
+    return all(map(is_empty, value.values())) if isinstance(value, dict) else value in (None, [])
+
+
 def state_of(directory, entry, late_keys):
     state = json.loads(decompress((directory / entry["state"]).read_bytes()))
+    if "records" in state:
+        state = in_old_layout(state)
+    # 0.4.0 left out most fields while they were empty.
+    state = {name: value for name, value in state.items() if not is_empty(value)}
     # A restore draws its id, and a conductor's lease may end before or after the state is read.
     state.get("restored", {}).pop("id", None)
-    for conductor in state["conductors"].values():
+    for conductor in state.get("conductors", {}).values():
         del conductor["online"], conductor["since"], conductor["version"]
     site = state.get("site", {})
     for table in "settings", "tokens":

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use bessemer_domain::model::conductor::Registration;
 use bessemer_domain::model::ids::{ClusterId, CommandId, ConductorId, Incarnation, NodeId};
 use bessemer_domain::model::node::{Firmware, FirmwareComponent, NodeSpec};
-use bessemer_domain::model::order::Terms;
-use bessemer_domain::model::rollout::{KeyLimit, Limits, RolloutOptions, RolloutSpec};
+use bessemer_domain::model::rollout::RolloutWork;
+use bessemer_domain::model::rollout::{KeyLimit, RolloutOptions, RolloutSpec};
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::model::template::TemplateSpec;
 use bessemer_domain::queries::firmware::by_model;
@@ -101,7 +101,14 @@ fn fleet(conductor: &ConductorId, incarnation: Incarnation) -> Result<Cluster> {
         spec.traits.insert(RUNBOOK.parse()?);
         spec.extra.insert("rack".to_owned(), (number / (NODES / RACKS)).into());
         let node = node(number);
-        cluster.apply(CommandBody::CreateNode { node, name: None, spec, ports: Vec::new() })?;
+        cluster.apply(CommandBody::CreateNode {
+            node,
+            name: None,
+            spec,
+            ports: Vec::new(),
+            has_system: false,
+            has_automatic_lessee: false,
+        })?;
         cluster.apply(CommandBody::MakeAvailable { node })?;
     }
     let spec = Box::new(runbook()?);
@@ -151,15 +158,15 @@ fn main() -> Result<()> {
     options.runbooks.push(runbook()?);
     options.key_limits.push(KeyLimit::new("extra.rack".parse()?, 1));
     options.waits_for_release = true;
-    let terms = Terms { rollout: Some(Box::new(options)), ..Terms::default() };
     let rollout = Uuid::nil().into();
     let create = CommandBody::CreateRollout {
         rollout,
-        spec: Box::new(RolloutSpec::for_runbooks(None, Limits::default(), None)),
+        spec: Box::new(RolloutSpec::new(RolloutWork::Runbooks)),
         nodes: (0..NODES).map(node).collect(),
         image_bytes: None,
+        options,
     };
-    let (bytes, took) = time(|| cluster.apply(create.with_terms(terms)));
+    let (bytes, took) = time(|| cluster.apply(create));
     println!("start of a rollout: {:.1} MB of events, applied in {took:.0?}", megabytes(bytes?));
     let (outcome, took) =
         time(|| cluster.apply(CommandBody::ReleaseTurn { rollout, node: node(0) }));

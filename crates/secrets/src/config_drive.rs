@@ -82,7 +82,6 @@ fn stored_drives(body: &mut CommandBody) -> Option<(NodeId, Vec<&mut Value>)> {
         }
     }
     match body {
-        CommandBody::WithTerms { order, .. } => stored_drives(order),
         CommandBody::CreateNode { node, spec, .. } => {
             Some((*node, spec.instance_info.get_mut(CONFIG_DRIVE).into_iter().collect()))
         }

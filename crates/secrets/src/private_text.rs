@@ -7,16 +7,17 @@
 use std::borrow::Cow;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     ChangeText, FieldChange, ManagementChange, Node, RequestedStep, Step, change_private_map,
     change_private_property, change_private_value, kickstart_facts,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::secret::{Private, SEALED_PREFIX};
 use serde_json::Value;
 
 use crate::seal::Binding;
 use crate::{KeyRing, NotOpened};
+use bessemer_domain::model::order::DeployOrder;
 
 /// The places of the login and the query in a word that has an HTTP URL.
 fn private_parts(word: &str) -> Vec<std::ops::Range<usize>> {
@@ -155,29 +156,32 @@ impl KeyRing {
 /// The steps that a command brings.
 pub(crate) fn steps_of(body: &mut CommandBody) -> Vec<&mut RequestedStep> {
     match body {
-        CommandBody::WithTerms { order, .. } => steps_of(order),
-        CommandBody::Provision { verb: ProvisionVerb::Service(steps), .. } => Vec::from_iter(steps),
-        CommandBody::Provision { verb: ProvisionVerb::Clean(steps), .. } => {
-            let requested = steps.iter_mut().filter_map(|step| match step {
-                Step::Plugin(step) | Step::Firmware(step) => Some(&mut **step),
-                _ => None,
-            });
-            requested.collect()
-        }
+        CommandBody::Order(order) => match &mut order.action {
+            Action::Service(steps) => Vec::from_iter(steps),
+            Action::Clean(steps) => {
+                let requested = steps.iter_mut().filter_map(|step| match step {
+                    Step::Plugin(step) | Step::Firmware(step) => Some(&mut **step),
+                    _ => None,
+                });
+                requested.collect()
+            }
+            other => deploy_steps(other.deployment_mut()),
+        },
         CommandBody::CreateTemplate { spec, .. } | CommandBody::UpdateTemplate { spec, .. } => {
             Vec::from_iter(&mut spec.steps)
         }
-        other => other.deployment_mut().into_iter().flat_map(|it| &mut it.deploy_steps).collect(),
+        other => deploy_steps(other.deployment_mut()),
     }
+}
+
+fn deploy_steps(order: Option<&mut DeployOrder>) -> Vec<&mut RequestedStep> {
+    order.into_iter().flat_map(|order| &mut order.spec.deploy_steps).collect()
 }
 
 /// Visits the private texts of a command, except for those in its steps' arguments. A step may come
 /// from a template, and the API refuses a client's step that has a sealed value.
 pub fn change_requested(body: &mut CommandBody, change: ChangeText<'_>) {
-    if let CommandBody::WithTerms { order, .. } = body {
-        return change_requested(order, change);
-    }
-    if let Some(spec) = body.deployment_mut() {
+    if let Some(DeployOrder { spec, .. }) = body.deployment_mut() {
         let steps = std::mem::take(&mut spec.deploy_steps);
         spec.change_private(change);
         spec.deploy_steps = steps;
@@ -205,10 +209,11 @@ pub fn change_requested(body: &mut CommandBody, change: ChangeText<'_>) {
                 }
             }
         }
-        CommandBody::SetManagement {
-            change: ManagementChange::VirtualMedia(Some(url)), ..
-        } => {
-            change(Private::Url, url);
+        CommandBody::Order(order) => {
+            if let Action::Management(ManagementChange::VirtualMedia(Some(url))) = &mut order.action
+            {
+                change(Private::Url, url);
+            }
         }
         _ => {}
     }

@@ -101,7 +101,7 @@ pub fn check_pull_secrets(
     stored: impl Fn(NodeId) -> Option<Arc<NodeSpec>>,
 ) -> Result<(), Invalid> {
     let mut changed = NodeSpec::default();
-    let (node, spec) = match body.order() {
+    let (node, spec) = match body {
         CommandBody::CreateNode { node, spec, .. } => (*node, &**spec),
         CommandBody::UpdateNode { node, changes, .. } => {
             changes.iter().for_each(|change| change.apply(&mut None, &mut changed));

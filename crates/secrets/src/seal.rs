@@ -3,9 +3,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{FieldChange, JsonMap, RequestedStep, change_private_map};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::secret::{Private, is_secret_in};
 use bessemer_domain::model::template::TemplateSpec;
@@ -60,7 +60,8 @@ impl KeyRing {
     /// # Errors
     /// [`Invalid`] naming a field whose sealed value does not belong there.
     pub fn seal(&self, body: &mut CommandBody) -> Result<(), Invalid> {
-        let node = node_of_steps(body.order());
+        // The steps of a template or a rollout are for many nodes.
+        let node = body.order().map(|order| order.node);
         steps_of(body).into_iter().try_for_each(|step| self.seal_step(node, step))?;
         self.seal_secrets(body)?;
         let mut error = None;
@@ -95,13 +96,13 @@ impl KeyRing {
                 let path = format!("volume_targets.{id}.properties");
                 self.seal_map(spec.node, &path, &mut spec.properties)
             }
-            CommandBody::Provision { verb: ProvisionVerb::Rescue { password_hash }, .. } => {
+            CommandBody::Order(order) => {
+                let Action::Rescue { password_hash } = &mut order.action else { return Ok(()) };
                 let sealed = self.seal_whole(password_hash);
                 *password_hash =
                     sealed.map_err(|it| Invalid::new("rescue_password", "", it.to_string()))?;
                 Ok(())
             }
-            CommandBody::WithTerms { order, .. } => self.seal_secrets(order),
             _ => Ok(()),
         }
     }
@@ -229,16 +230,6 @@ impl KeyRing {
 /// The API's field name for a secret's path.
 fn field_of(path: &str) -> String {
     if path.starts_with("steps.") { path.to_owned() } else { format!("spec.{path}") }
-}
-
-/// The node whose steps a command brings. Those of a template or a rollout are for many.
-const fn node_of_steps(body: &CommandBody) -> Option<NodeId> {
-    match body {
-        CommandBody::Provision { node, .. } | CommandBody::ProvideAndDeploy { node, .. } => {
-            Some(*node)
-        }
-        _ => None,
-    }
 }
 
 /// The path of a step's arguments.
@@ -490,18 +481,19 @@ pub(crate) mod tests {
             limit_seconds: None,
         };
         let verbs = [
-            ProvisionVerb::Service(vec![step.clone()]),
-            ProvisionVerb::Clean(vec![Step::Plugin(Box::new(step.clone()))]),
+            Action::Service(vec![step.clone()]),
+            Action::Clean(vec![Step::Plugin(Box::new(step.clone()))]),
         ];
         for verb in verbs {
-            let mut body = CommandBody::Provision { node: node(1), expected_version: None, verb };
+            let mut body =
+                CommandBody::from(bessemer_domain::model::order::Order::new(node(1), verb));
             ring.seal(&mut body).unwrap();
             let text = serde_json::to_string(&body).unwrap();
             assert!(!text.contains("hunter2") && text.contains("\"version\":\"7\""), "{text}");
-            let CommandBody::Provision { verb, .. } = body else { unreachable!() };
+            let verb = body.action().unwrap().clone();
             let sealed = match verb {
-                ProvisionVerb::Service(steps) => steps[0].clone(),
-                ProvisionVerb::Clean(steps) => steps[0].requested().unwrap().clone(),
+                Action::Service(steps) => steps[0].clone(),
+                Action::Clean(steps) => steps[0].requested().unwrap().clone(),
                 _ => unreachable!(),
             };
             assert_eq!(opened_step(Some(&ring), node(1), &sealed).unwrap(), step);
@@ -527,7 +519,7 @@ pub(crate) mod tests {
         let mut body = rollout(args.clone());
         ring.seal(&mut body).unwrap();
         assert!(!serde_json::to_string(&body).unwrap().contains("hunter2"));
-        let sealed = &body.deployment_mut().unwrap().deploy_steps[0];
+        let sealed = &body.deployment_mut().unwrap().spec.deploy_steps[0];
         for number in [1, 2] {
             let opened = opened_step(Some(&ring), node(number), sealed).unwrap();
             assert_eq!(Value::Object(opened.args), args);

@@ -6,16 +6,17 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
-    ConfigDrive, ConfigDriveFile, DeployInterface, Deployment, DeploymentSpec, ImageDownloadSource,
-    ImageInput, ImageSpec, ImageType, JsonMap, KernelAndRamdisk, PartitionInput, PartitionLayout,
-    ResolvedImage, WriteReport,
+    ConfigDrive, ConfigDriveFile, DeployInterface, Deployment, DeploymentSpec, ImageInput,
+    ImageSpec, JsonMap, KernelArguments, PartitionInput, PartitionLayout, ResolvedImage,
+    WriteReport,
 };
 use bessemer_proto::v1;
 use prost_types::Struct;
 
 use crate::mask::SEALED_PREFIX;
-use crate::text::{SHORT_CHARACTERS_MAX, bounded};
-use crate::{container, installation, json, source_request, step, time};
+use crate::text::{SHORT_CHARACTERS_MAX, bounded, optional};
+use crate::{container, installation, json, step, time};
+use bessemer_domain::model::order::{DeployOptions, DeploymentInput, InstallerInput, Source};
 
 /// The length limit of an image or checksum URL, as in common servers and proxies.
 const URL_CHARACTERS_MAX: usize = 8192;
@@ -51,21 +52,40 @@ pub(crate) fn shown_spec(spec: &DeploymentSpec) -> v1::DeploymentSpec {
 /// The request as a message.
 #[must_use]
 pub fn spec_to_proto(spec: &DeploymentSpec) -> v1::DeploymentSpec {
-    let rest = v1::DeploymentSpec {
-        config_drive: spec.config_drive.as_ref().map(config_drive_to_proto),
-        root_device: spec.root_device.clone().into_iter().collect(),
-        deploy_steps: spec.deploy_steps.iter().map(step::masked_to_proto).collect(),
-        boot_timeout_seconds: spec.boot_timeout_seconds.unwrap_or_default(),
+    let input = DeploymentInput::from(spec);
+    v1::DeploymentSpec {
+        image: input.image().cloned().map(image_input_to_proto),
+        boot_iso: spec.boot_iso.clone().unwrap_or_default(),
+        kernel: input.kernel().unwrap_or_default().to_owned(),
+        ramdisk: input.ramdisk.unwrap_or_default(),
+        kernel_arguments: input.kernel_arguments.unwrap_or_default().to_string(),
+        deploy_interface: spec.deploy_interface.as_str().to_owned(),
+        image_download_source: spec.image_download_source.as_str().to_owned(),
+        anaconda: input.installer.map(|installer| v1::AnacondaOptions {
+            stage2: installer.stage2.unwrap_or_default(),
+            ks_template: installer.ks_template.unwrap_or_default(),
+        }),
+        partitions: spec.partitions.as_ref().map(partitions_to_proto),
         bootc: spec.bootc.as_ref().map(container::options_to_proto),
-        ..Default::default()
-    };
-    source_request::to_proto(spec.into(), rest)
+        config_drive: spec.config_drive.as_ref().map(config_drive_to_proto),
+        root_device: input.root_device.into_iter().collect(),
+        deploy_steps: spec.deploy_steps.iter().map(step::masked_to_proto).collect(),
+        traits: Vec::new(),
+        boot_timeout_seconds: spec.boot_timeout_seconds.unwrap_or_default(),
+    }
 }
 
 /// The layout as a message.
 #[must_use]
 pub fn partitions_to_proto(layout: &PartitionLayout) -> v1::PartitionLayout {
-    source_request::partitions_to_proto(layout.into())
+    let input = PartitionInput::from(layout);
+    v1::PartitionLayout {
+        root_gb: input.root_gb.unwrap_or_default(),
+        swap_mb: input.swap_mb.unwrap_or_default(),
+        ephemeral_gb: input.ephemeral_gb.unwrap_or_default(),
+        ephemeral_format: input.ephemeral_format.map_or("", |it| it.as_str()).to_owned(),
+        preserve_ephemeral: input.preserve_ephemeral,
+    }
 }
 
 /// Checks a layout.
@@ -73,16 +93,48 @@ pub fn partitions_to_proto(layout: &PartitionLayout) -> v1::PartitionLayout {
 /// # Errors
 /// [`Invalid`] with the field's path from the layout.
 pub fn partitions_from_proto(layout: &v1::PartitionLayout) -> Result<PartitionLayout, Invalid> {
-    PartitionLayout::try_new(&PartitionInput {
-        root_gb: layout.root_gb,
-        swap_mb: layout.swap_mb,
-        ephemeral_gb: layout.ephemeral_gb,
-        ephemeral_format: &layout.ephemeral_format,
+    PartitionLayout::try_new(&partition_input(layout)?)
+}
+
+fn partition_input(layout: &v1::PartitionLayout) -> Result<PartitionInput, Invalid> {
+    Ok(PartitionInput {
+        root_gb: positive(layout.root_gb),
+        swap_mb: positive(layout.swap_mb),
+        ephemeral_gb: positive(layout.ephemeral_gb),
+        ephemeral_format: optional("ephemeral_format", &layout.ephemeral_format)?,
         preserve_ephemeral: layout.preserve_ephemeral,
     })
 }
 
-/// Checks a request as far as it can be without its node's state. `default_interface` is the node's.
+fn positive(number: u32) -> Option<u32> {
+    (number > 0).then_some(number)
+}
+
+fn non_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
+/// The options of an order for one node.
+#[must_use]
+pub const fn options_of_order(order: &v1::NodeOrder) -> DeployOptions {
+    DeployOptions { node_network_data: order.node_network_data, kexec: order.kexec }
+}
+
+/// The options of the orders of a rollout.
+#[must_use]
+pub const fn options_of_rollout(request: &v1::CreateRolloutRequest) -> DeployOptions {
+    DeployOptions { node_network_data: request.node_network_data, kexec: request.kexec }
+}
+
+/// Parses each field of a request.
+///
+/// # Errors
+/// [`Invalid`] with the field's path from `deployment`.
+pub fn input_from_proto(spec: &v1::DeploymentSpec) -> Result<DeploymentInput, Invalid> {
+    parse_input(spec).map_err(|invalid| invalid.under("deployment"))
+}
+
+/// Parses and checks a request that needs nothing of a node but its deploy interface.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from `deployment`.
@@ -90,13 +142,10 @@ pub fn spec_from_proto(
     spec: &v1::DeploymentSpec,
     default_interface: DeployInterface,
 ) -> Result<DeploymentSpec, Invalid> {
-    checked_spec(spec, default_interface).map_err(|invalid| invalid.under("deployment"))
+    input_from_proto(spec)?.check(default_interface)
 }
 
-fn checked_spec(
-    spec: &v1::DeploymentSpec,
-    default_interface: DeployInterface,
-) -> Result<DeploymentSpec, Invalid> {
+fn parse_input(spec: &v1::DeploymentSpec) -> Result<DeploymentInput, Invalid> {
     if spec.root_device.len() > ROOT_DEVICE_HINTS_MAX {
         let reason = format!("holds more than {ROOT_DEVICE_HINTS_MAX} hints");
         return Err(Invalid::new("root_device", &spec.root_device.len().to_string(), reason));
@@ -104,99 +153,63 @@ fn checked_spec(
     for (hint, value) in &spec.root_device {
         bounded(&format!("root_device.{hint}"), value, SHORT_CHARACTERS_MAX)?;
     }
-    let deploy_interface = match spec.deploy_interface.as_str() {
-        "" => default_interface,
-        name => name.parse()?,
-    };
-    // An installer's source is not a disk image, and is validated separately.
-    let installs = deploy_interface == DeployInterface::Anaconda;
-    let image = spec.image.as_ref().filter(|_| !installs);
-    let checked_image =
-        image.map(image_spec_from_proto).transpose().map_err(|invalid| invalid.under("image"))?;
-    let download_source: ImageDownloadSource = match spec.image_download_source.as_str() {
-        "" => ImageDownloadSource::default(),
-        name => name.parse()?,
-    };
-    let boot_timeout_seconds = Some(spec.boot_timeout_seconds).filter(|seconds| *seconds > 0);
-    // The config drive tells cloud-init to report in. A ramdisk's BMC may have no drive for it.
-    let for_report = boot_timeout_seconds
-        .filter(|_| deploy_interface != DeployInterface::Ramdisk)
-        .map(|_| v1::ConfigDrive::default());
-    let checked = DeploymentSpec {
-        boot_timeout_seconds,
-        image_download_source: download_source.effective_for(checked_image.as_ref()),
-        image: checked_image,
-        deploy_interface,
-        config_drive: spec
-            .config_drive
-            .as_ref()
-            .or(for_report.as_ref())
-            .map(config_drive_from_proto)
-            .transpose()?,
-        root_device: spec.root_device.clone().into_iter().collect(),
-        partitions: checked_partitions(image, spec.partitions.as_ref())?,
-        deploy_steps: step::requested_from_proto("deploy_steps", &spec.deploy_steps)?,
-        boot_iso: Some(bounded("boot_iso", &spec.boot_iso, URL_CHARACTERS_MAX)?)
-            .filter(|iso| !iso.is_empty()),
+    let interface = optional("deploy_interface", &spec.deploy_interface)?;
+    let arguments: KernelArguments = spec.kernel_arguments.parse()?;
+    let partitions = spec.partitions.as_ref().map(partition_input).transpose();
+    Ok(DeploymentInput {
+        source: source(spec, interface)?,
+        ramdisk: url("ramdisk", &spec.ramdisk)?,
+        kernel_arguments: (!arguments.as_str().is_empty()).then_some(arguments),
+        interface,
+        download_source: optional("image_download_source", &spec.image_download_source)?,
+        installer: spec.anaconda.as_ref().map(|options| InstallerInput {
+            stage2: non_empty(&options.stage2),
+            ks_template: non_empty(&options.ks_template),
+        }),
+        partitions: partitions.map_err(|invalid| invalid.under("partitions"))?,
         bootc: spec.bootc.as_ref().map(container::checked_options).transpose()?,
-        network_boot: if installs { None } else { network_boot(spec)? },
-        installation: if installs { Some(installation::from_proto(spec)?) } else { None },
-    };
-    if spec.anaconda.is_some() && !installs {
-        let reason = format!("is not used by deploy_interface `{deploy_interface}`");
-        return Err(Invalid::new("anaconda", "", reason));
-    }
-    checked.check()?;
-    Ok(checked)
+        config_drive: spec.config_drive.as_ref().map(config_drive_from_proto).transpose()?,
+        root_device: spec.root_device.clone().into_iter().collect(),
+        deploy_steps: step::requested_from_proto("deploy_steps", &spec.deploy_steps)?,
+        traits: spec.traits.clone(),
+        boot_timeout_seconds: positive(spec.boot_timeout_seconds),
+        has_exact_boot_timeout: false,
+    })
 }
 
-/// A kernel and its ramdisk: both or neither, and arguments only for them.
-fn network_boot(spec: &v1::DeploymentSpec) -> Result<Option<KernelAndRamdisk>, Invalid> {
-    let boot = KernelAndRamdisk {
-        kernel: bounded("kernel", &spec.kernel, URL_CHARACTERS_MAX)?,
-        ramdisk: bounded("ramdisk", &spec.ramdisk, URL_CHARACTERS_MAX)?,
-        arguments: spec.kernel_arguments.parse()?,
-    };
-    let lacking = |field, for_what: &str| {
-        Err(Invalid::new(field, "", format!("is required with {for_what}, which is given")))
-    };
-    match (boot.kernel.is_empty(), boot.ramdisk.is_empty()) {
-        (false, false) => Ok(Some(boot)),
-        (true, false) => lacking("kernel", "ramdisk"),
-        (false, true) => lacking("ramdisk", "kernel"),
-        (true, true) if boot.arguments.as_str().is_empty() => Ok(None),
-        (true, true) => lacking("kernel", "kernel_arguments"),
-    }
+fn url(field: &str, text: &str) -> Result<Option<String>, Invalid> {
+    Ok(non_empty(&bounded(field, text, URL_CHARACTERS_MAX)?))
 }
 
-/// The layout for an image of type `partition`; none for a whole disk, which brings its own.
-fn checked_partitions(
-    image: Option<&v1::ImageSpec>,
-    asked: Option<&v1::PartitionLayout>,
-) -> Result<Option<PartitionLayout>, Invalid> {
-    let image_type: ImageType = image
-        .map_or("", |image| &image.image_type)
-        .parse()
-        .map_err(|invalid: Invalid| invalid.under("image"))?;
-    match (image_type, asked) {
-        (ImageType::WholeDisk, None) => Ok(None),
-        (ImageType::WholeDisk, Some(_)) => Err(Invalid::new(
-            "partitions",
-            "",
-            "is given, but a whole-disk image has its own partitions; set image.image_type to `partition` \
-             if the image is a file system",
-        )),
-        (ImageType::Partition, asked) => {
-            let layout = asked.cloned().unwrap_or_default();
-            partitions_from_proto(&layout).map(Some).map_err(|invalid| invalid.under("partitions"))
-        }
+fn source(
+    spec: &v1::DeploymentSpec,
+    interface: Option<DeployInterface>,
+) -> Result<Option<Source>, Invalid> {
+    use DeployInterface::{Autodetect, Ramdisk};
+    let image = spec.image.as_ref().map(image_input_from_proto).transpose();
+    let image = image.map_err(|invalid| invalid.under("image"))?;
+    let unused = |field, value: &str, interface: DeployInterface| {
+        Err(Invalid::new(field, value, format!("is not used by deploy_interface `{interface}`")))
+    };
+    let beside_iso = "is given together with boot_iso: the machine can boot one of them";
+    match (image, url("boot_iso", &spec.boot_iso)?, url("kernel", &spec.kernel)?) {
+        (None, None, None) => Ok(None),
+        (Some(image), None, kernel) => Ok(Some(Source::Image { image, kernel })),
+        (None, Some(iso), None) => Ok(Some(Source::Iso(iso))),
+        (None, None, Some(kernel)) => Ok(Some(Source::Kernel(kernel))),
+        (None, Some(_), Some(kernel)) => Err(Invalid::new("kernel", &kernel, beside_iso)),
+        (Some(image), Some(iso), _) => match interface {
+            Some(Autodetect | Ramdisk) => unused("image", &image.source, Ramdisk),
+            Some(interface) => unused("boot_iso", &iso, interface),
+            None => Err(Invalid::new("boot_iso", &iso, "is given together with image; omit one")),
+        },
     }
 }
 
 /// The image as a message. A digest is always returned in `os_hash_algo` and `os_hash_value`.
 #[must_use]
 pub fn image_spec_to_proto(image: &ImageSpec) -> v1::ImageSpec {
-    source_request::image_to_proto(image.into())
+    image_input_to_proto(image.into())
 }
 
 /// Checks an image by Ironic's rules.
@@ -204,22 +217,30 @@ pub fn image_spec_to_proto(image: &ImageSpec) -> v1::ImageSpec {
 /// # Errors
 /// [`Invalid`] with the field's path from the image.
 pub fn image_spec_from_proto(image: &v1::ImageSpec) -> Result<ImageSpec, Invalid> {
-    bounded("source", &image.source, URL_CHARACTERS_MAX)?;
-    bounded("checksum", &image.checksum, URL_CHARACTERS_MAX)?;
-    bounded("os_hash_value", &image.os_hash_value, URL_CHARACTERS_MAX)?;
-    ImageSpec::try_new(&image_input(image))
+    ImageSpec::try_new(&image_input_from_proto(image)?.as_deref())
 }
 
-/// The fields of an image, unchecked.
-pub(crate) fn image_input(image: &v1::ImageSpec) -> ImageInput<'_> {
-    ImageInput {
-        source: &image.source,
-        checksum: &image.checksum,
-        os_hash_algo: &image.os_hash_algo,
-        os_hash_value: &image.os_hash_value,
-        disk_format: &image.disk_format,
-        image_type: &image.image_type,
-    }
+/// The fields of an image, with only their lengths checked.
+///
+/// # Errors
+/// [`Invalid`] with the field's path from the image.
+pub fn image_input_from_proto(image: &v1::ImageSpec) -> Result<ImageInput, Invalid> {
+    Ok(ImageInput {
+        source: bounded("source", &image.source, URL_CHARACTERS_MAX)?,
+        checksum: bounded("checksum", &image.checksum, URL_CHARACTERS_MAX)?,
+        os_hash_algo: image.os_hash_algo.clone(),
+        os_hash_value: bounded("os_hash_value", &image.os_hash_value, URL_CHARACTERS_MAX)?,
+        disk_format: image.disk_format.clone(),
+        image_type: image.image_type.clone(),
+    })
+}
+
+/// The fields of an image as a message.
+#[must_use]
+pub fn image_input_to_proto(image: ImageInput) -> v1::ImageSpec {
+    let ImageInput { source, checksum, os_hash_algo, os_hash_value, disk_format, image_type } =
+        image;
+    v1::ImageSpec { source, checksum, os_hash_algo, os_hash_value, disk_format, image_type }
 }
 
 /// The drive as a message. A sealed part is shown as it is stored.

@@ -1,34 +1,9 @@
 //! The messages of the `anaconda` deploy interface.
 
-use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{Installation, InstallationInput, InstallerReport};
+use bessemer_domain::model::node::InstallerReport;
 use bessemer_proto::v1;
 
-use crate::deployment::image_input;
-use crate::{source_request, time};
-
-/// The installer's options as a message.
-#[must_use]
-pub fn options_to_proto(installation: &Installation) -> v1::AnacondaOptions {
-    source_request::installer_to_proto(installation.into())
-}
-
-/// Validates an installation request.
-///
-/// # Errors
-/// [`Invalid`] with the field's path from the deployment.
-pub fn from_proto(spec: &v1::DeploymentSpec) -> Result<Installation, Invalid> {
-    let image = spec.image.clone().unwrap_or_default();
-    let options = spec.anaconda.clone().unwrap_or_default();
-    Installation::requested(&InstallationInput {
-        image: image_input(&image),
-        kernel: &spec.kernel,
-        ramdisk: &spec.ramdisk,
-        arguments: spec.kernel_arguments.parse()?,
-        stage2: &options.stage2,
-        ks_template: &options.ks_template,
-    })
-}
+use crate::time;
 
 /// The installer's report as a message.
 #[must_use]

@@ -38,7 +38,6 @@ pub mod redact;
 mod resource;
 pub mod rollout;
 pub mod source_access;
-pub mod source_request;
 pub mod spec;
 pub mod ssh_key;
 mod status;

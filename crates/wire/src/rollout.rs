@@ -1,13 +1,12 @@
 //! Rollouts.
 
-use bessemer_domain::machine::rules::rollout::is_missed;
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Verb};
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::node::Verb;
 use bessemer_domain::model::rollout::ON_REQUEST;
 use bessemer_domain::model::rollout::{
-    HealthCheck, HealthCheckKind, KeyLimit, Limits, Rollout, RolloutSpec, Schedule, Stage, Standing,
+    HealthCheck, HealthCheckKind, KeyLimit, Limits, Rollout, RolloutSpec, RolloutWork, Schedule,
+    Selection, Stage, Standing,
 };
 use bessemer_domain::queries::rollout;
 use bessemer_domain::{Invalid, State};
@@ -16,6 +15,7 @@ use bessemer_proto::{message, v1};
 
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, SHORT_CHARACTERS_MAX, bounded};
 use crate::{deployment, spec, time};
+use bessemer_domain::model::selector::{Field, Selector};
 
 /// The default timeout of a health check.
 const HEALTH_LIMIT_SECONDS_DEFAULT: u32 = 300;
@@ -25,7 +25,7 @@ const HEALTH_LIMIT_SECONDS_DEFAULT: u32 = 300;
 pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
     let Limits { canary, max_in_flight, max_failed_percent } = rollout.spec.limits;
     let check = rollout.spec.health_check.as_ref();
-    let deployment = (!rollout.spec.runs_runbooks()).then_some(&rollout.spec.deployment);
+    let deployment = rollout.spec.order().map(|order| &order.spec);
     let mut message = v1::Rollout {
         metadata: Some(v1::Metadata {
             id: rollout.id.to_string(),
@@ -34,7 +34,7 @@ pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
             updated_at: Some(time::to_proto(rollout.updated_at)),
         }),
         spec: Some(v1::RolloutSpec {
-            verb: rollout.spec.verb.to_string(),
+            verb: rollout.spec.verb().to_string(),
             deployment: deployment.map(deployment::shown_spec),
             canary,
             no_canary: canary == 0,
@@ -46,7 +46,7 @@ pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
         status: Some(status(state, rollout)),
         version: rollout.version,
     };
-    if let Some(turns) = state.rollout_turns(rollout.id) {
+    if let Some(turns) = rollout.turns.as_ref() {
         add_schedule(&mut message, &turns.schedule, turns.dismissed.len());
         let warning = |name| format!("runbook {name} has changed; the rollout runs its old steps");
         let edited = rollout::edited_runbooks(state, rollout);
@@ -57,7 +57,7 @@ pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
 
 /// Adds the options to a rollout's spec, and applies their limits to its worst case. `dismissed` is
 /// the number of failed nodes that have given up their places.
-pub fn add_schedule(message: &mut v1::Rollout, schedule: &Schedule, dismissed: usize) {
+fn add_schedule(message: &mut v1::Rollout, schedule: &Schedule, dismissed: usize) {
     if let Some(most) = schedule.capacity().and_then(|it| u32::try_from(it + dismissed).ok()) {
         let status = message.status.get_or_insert_default();
         status.failed_max = status.failed_max.min(most);
@@ -110,7 +110,7 @@ fn status(state: &State, rollout: &Rollout) -> v1::RolloutStatus {
     v1::RolloutStatus {
         state: rollout.standing.as_str().to_owned(),
         reason,
-        warnings: state.rollout_warning(rollout.id).map(str::to_owned).into_iter().collect(),
+        warnings: Vec::from_iter(rollout.spec.order().and_then(|it| it.first_boot_warning.clone())),
         pending_count: count(rollout.pending()),
         in_flight_count: count(rollout.in_flight.len()),
         succeeded_count: count(rollout.succeeded()),
@@ -118,7 +118,7 @@ fn status(state: &State, rollout: &Rollout) -> v1::RolloutStatus {
         skipped_count: count(rollout.plan.skipped.len()),
         refusal: String::new(),
         restarts: Vec::new(),
-        missed_count: missed_count(rollout, state.terms_of_rollout(rollout.id)),
+        missed_count: count(rollout.missed()),
         failed_max: count(rollout.spec.limits.failures_max(rollout.plan.nodes.len())),
         waiting_on: rollout::waiting_on(state, rollout).map(|wait| v1::WaitingOn {
             what: wait.what,
@@ -149,7 +149,7 @@ pub fn turn_to_proto(
     item: (NodeId, Stage, &str),
 ) -> v1::RolloutNode {
     let mut node = node_to_proto(state, item);
-    let Some(turns) = state.rollout_turns(rollout.id) else { return node };
+    let Some(turns) = rollout.turns.as_ref() else { return node };
     node.awaits_reading = turns.unread.contains(&item.0);
     if turns.awaits_release(item.0) {
         "waiting".clone_into(&mut node.state);
@@ -159,13 +159,6 @@ pub fn turn_to_proto(
         "running".clone_into(&mut node.state);
     }
     node
-}
-
-/// The value of `RolloutStatus.missed_count` for a rollout with these terms.
-#[must_use]
-pub fn missed_count(rollout: &Rollout, terms: Option<&Terms>) -> u32 {
-    let missed = rollout.plan.skipped.iter().filter(|it| is_missed(terms, &it.reason));
-    u32::try_from(missed.count()).unwrap_or(u32::MAX)
 }
 
 /// One item of [`Rollout::stages`] as a message.
@@ -181,63 +174,49 @@ pub fn node_to_proto(state: &State, (id, stage, reason): (NodeId, Stage, &str)) 
     }
 }
 
-/// Validates a rollout request. `default_interface` is that of its nodes.
+/// The spec of a request, with the work that the caller has resolved.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.
 pub fn spec_from_proto(
     request: &v1::CreateRolloutRequest,
-    default_interface: DeployInterface,
+    work: RolloutWork,
 ) -> Result<RolloutSpec, Invalid> {
-    spec_with_deployment(request, |given| deployment::spec_from_proto(given, default_interface))
-}
-
-/// [`spec_from_proto`] for a caller that checks the deployment itself.
-///
-/// # Errors
-/// [`Invalid`] with the field's path from the request.
-pub fn spec_with_deployment(
-    request: &v1::CreateRolloutRequest,
-    check: impl FnOnce(&v1::DeploymentSpec) -> Result<DeploymentSpec, Invalid>,
-) -> Result<RolloutSpec, Invalid> {
-    let name = spec::name_from_proto(&request.name)?;
-    let given = request.spec.as_ref().ok_or_else(|| Invalid::new("spec", "", "is required"))?;
-    let asked = || {
-        let missing = || Invalid::new("deployment", "", "is required");
-        let deployment = given.deployment.as_ref().ok_or_else(missing)?;
-        let asked = RolloutSpec {
-            name,
-            verb: if given.verb.is_empty() { Verb::Deploy } else { given.verb.parse()? },
-            deployment: check(deployment)?,
-            limits: limits_from_proto(given),
-            health_check: given.health_check.as_ref().map(health_check_from_proto).transpose()?,
-        };
-        asked.check()?;
-        Ok(asked)
+    let given = request.spec.clone().unwrap_or_default();
+    let check = given.health_check.as_ref().map(health_check_from_proto).transpose();
+    let selector = match request.selector.as_str() {
+        "" => None,
+        text => Some(text.parse::<Selector>()?),
     };
-    asked().map_err(|invalid: Invalid| invalid.under("spec"))
+    let spec = RolloutSpec {
+        name: spec::name_from_proto(&request.name)?,
+        work,
+        limits: limits_from_proto(&given),
+        health_check: check.map_err(|invalid| invalid.under("spec"))?,
+        skips_allocated: request.skip_allocated,
+        selection: selector
+            .map(|selector| Selection { includes_protected: selector.asks_for(Field::Protected) }),
+    };
+    spec.check().map_err(|invalid| invalid.under("spec"))?;
+    Ok(spec)
 }
 
-/// The spec of a request that has `runbooks`.
+/// Refuses the fields that apply only to deployments, for a request that has `runbooks`.
 ///
 /// # Errors
-/// [`Invalid`] for a field that applies only to deployments, or that is malformed.
-pub fn spec_for_runbooks(request: &v1::CreateRolloutRequest) -> Result<RolloutSpec, Invalid> {
+/// [`Invalid`] naming the first one.
+pub fn check_for_runbooks(request: &v1::CreateRolloutRequest) -> Result<(), Invalid> {
+    let reason = "does not apply to a rollout of runbooks; omit it";
     let given = request.spec.clone().unwrap_or_default();
     let conflicts = [
         ("spec.deployment", given.deployment.is_some()),
         ("spec.verb", !["", Verb::Service.as_str()].contains(&given.verb.as_str())),
         ("reset", !request.reset.is_empty()),
-        ("node_network_data", request.node_network_data),
-        ("kexec", request.kexec),
     ];
-    if let Some((field, _)) = conflicts.into_iter().find(|it| it.1) {
-        return Err(Invalid::new(field, "", "does not apply to a rollout of runbooks; omit it"));
+    match conflicts.into_iter().find(|(_, is_given)| *is_given) {
+        Some((field, _)) => Err(Invalid::new(field, "", reason)),
+        None => deployment::options_of_rollout(request).check_unset(reason),
     }
-    let check = given.health_check.as_ref().map(health_check_from_proto).transpose();
-    let check = check.map_err(|invalid| invalid.under("spec"))?;
-    let name = spec::name_from_proto(&request.name)?;
-    Ok(RolloutSpec::for_runbooks(name, limits_from_proto(&given), check))
 }
 
 fn limits_from_proto(given: &v1::RolloutSpec) -> Limits {

@@ -51,7 +51,7 @@ impl Image {
 pub(crate) fn image_spec(image: Option<Image>) -> ImageSpec {
     let name = image.map_or_else(|| "corrupt".to_owned(), |image| image.number.to_string());
     let input = ImageInput {
-        source: &format!("http://images/{name}"),
+        source: &*format!("http://images/{name}"),
         checksum: &"ab".repeat(32),
         ..ImageInput::default()
     };

@@ -30,7 +30,14 @@ impl World {
             extra: [("rack".to_owned(), (index % 2).into())].into_iter().collect(),
             ..NodeSpec::default()
         });
-        let create = CommandBody::CreateNode { node, name: None, spec, ports: Vec::new() };
+        let create = CommandBody::CreateNode {
+            node,
+            name: None,
+            spec,
+            ports: Vec::new(),
+            has_system: false,
+            has_automatic_lessee: false,
+        };
         while self.submit(create.clone()).await.is_err() {
             self.exec.pause(500..=2_000).await;
         }

@@ -19,6 +19,8 @@ use crate::raft::Entry;
 use crate::sabotage::Sabotage;
 use crate::sync::Watch;
 use crate::world::World;
+use bessemer_domain::Invalid;
+use bessemer_domain::model::order::Action;
 
 /// A conductor expires after this long without a heartbeat.
 pub(crate) const LEASE: Duration = Duration::from_secs(3);
@@ -282,4 +284,18 @@ fn without_outcomes(state: &State) -> State {
     let mut stored = serde_json::to_value(state).expect("a state is plain data");
     stored["outcomes"] = serde_json::Value::Array(Vec::new());
     serde_json::from_value(stored).expect("outcomes may be empty")
+}
+
+/// The command as a member proposes it: a rebuild has all that it keeps.
+pub(crate) fn complete(
+    state: &State,
+    project: Option<&str>,
+    mut body: CommandBody,
+) -> Result<CommandBody, Invalid> {
+    if let CommandBody::Order(order) = &mut body
+        && let (Some(node), Action::Rebuild(rebuild)) = (state.node(order.node), &mut order.action)
+    {
+        state.complete_rebuild(node, project, rebuild)?;
+    }
+    Ok(body)
 }

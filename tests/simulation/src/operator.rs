@@ -2,11 +2,10 @@
 
 use std::rc::Rc;
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::RolloutId;
-use bessemer_domain::model::node::{DeploymentSpec, ProvisionState, Verb};
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::node::{DeploymentSpec, ProvisionState};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, KeyLimit, Limits, Rollout, RolloutOptions, RolloutSpec,
     RolloutVerb, Stage, Standing,
@@ -18,6 +17,8 @@ use serde_json::json;
 use crate::sabotage::Sabotage;
 use crate::user::MODELS;
 use crate::world::World;
+use bessemer_domain::model::order::Order;
+use bessemer_domain::model::rollout::RolloutWork;
 
 impl World {
     /// Runs rollouts in sequence during the fault phase, and waits for the last one to end.
@@ -40,11 +41,15 @@ impl World {
             HealthCheckKind::CallBack {}
         };
         let check = HealthCheck { kind, limit_seconds: 60 };
+        let work = if self.exec.chance(40) { RolloutWork::Deploy } else { RolloutWork::Rebuild };
         let mut spec = RolloutSpec {
             name: None,
-            verb: if self.exec.chance(40) { Verb::Deploy } else { Verb::Rebuild },
             // A rebuild then keeps the steps that the machine's user chose.
-            deployment: DeploymentSpec { deploy_steps: Vec::new(), ..*self.any_deployment() },
+            work: work(
+                DeploymentSpec { deploy_steps: Vec::new(), ..*self.any_deployment() }.into(),
+            ),
+            skips_allocated: false,
+            selection: None,
             limits: Limits {
                 canary: 1 + number(2),
                 max_in_flight: 1 + number(3),
@@ -54,16 +59,13 @@ impl World {
         };
         let rollout = RolloutId::new(self.exec.uuid());
         let nodes = self.machines.iter().map(|machine| machine.node).collect();
-        let terms = Terms {
-            rollout: self.exec.chance(60).then(|| Box::new(self.any_options())),
-            ..Terms::default()
-        };
-        if terms.rollout.as_ref().is_some_and(|it| !it.runbooks.is_empty()) {
-            spec = RolloutSpec::for_runbooks(None, spec.limits, spec.health_check);
+        let options =
+            if self.exec.chance(60) { self.any_options() } else { RolloutOptions::default() };
+        if !options.runbooks.is_empty() {
+            spec.work = RolloutWork::Runbooks;
         }
         let spec = Box::new(spec);
-        let body = CommandBody::CreateRollout { rollout, spec, nodes, image_bytes: None }
-            .with_terms(terms);
+        let body = CommandBody::CreateRollout { rollout, spec, nodes, image_bytes: None, options };
         // Rejected if no machine is eligible.
         self.submit(body).await.ok().map(|_| rollout)
     }
@@ -86,8 +88,8 @@ impl World {
     }
 
     /// The release of a node, mostly of one that waits for it, or the skip of any node.
-    fn any_turn_command(&self, state: &State, rollout: &Rollout) -> Option<CommandBody> {
-        let waiting = state.rollout_turns(rollout.id)?.waiting.iter().copied();
+    fn any_turn_command(&self, rollout: &Rollout) -> Option<CommandBody> {
+        let waiting = rollout.turns.as_ref()?.waiting.iter().copied();
         let any = self.machines[self.exec.below(self.machines.len())].node;
         let blocking = rollout.failures.iter().map(|it| it.node).find(|_| self.exec.chance(30));
         if let Some(node) = blocking.or_else(|| self.exec.chance(5).then_some(any)) {
@@ -113,7 +115,7 @@ impl World {
             if let Some(body) = end_hold(&state, found) {
                 self.submit(body).await.ok();
             }
-            if let Some(body) = self.any_turn_command(&state, found) {
+            if let Some(body) = self.any_turn_command(found) {
                 self.submit(body).await.ok();
             }
             let verb = match found.standing {
@@ -144,5 +146,5 @@ impl World {
 fn end_hold(state: &State, rollout: &Rollout) -> Option<CommandBody> {
     let mut nodes = rollout.in_flight.iter().filter_map(|node| state.node(*node));
     let node = nodes.find(|node| node.provision.state == ProvisionState::DeployHold)?.id;
-    Some(CommandBody::Provision { node, expected_version: None, verb: ProvisionVerb::Unhold })
+    Some(CommandBody::from(Order::new(node, Action::Unhold)))
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{CommandId, NodeId};
 use bessemer_domain::model::node::{
     DeploymentSpec, ImageDownloadSource, Node, NodeSpec, PowerTarget, ProvisionState,
     RequestedStep, Step,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, Outcome, State};
 use futures::FutureExt;
 
@@ -20,6 +20,8 @@ use crate::member::encode;
 use crate::network::Host;
 use crate::sync::Watch;
 use crate::world::{CONDUCTORS, MEMBERS, World};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 /// The timeout after which a user retries on a random member.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -68,6 +70,8 @@ impl World {
                 ..NodeSpec::default()
             }),
             ports: Vec::new(),
+            has_system: false,
+            has_automatic_lessee: false,
         };
         // No conductor may have registered yet.
         while self.submit(create()).await.is_err() {
@@ -145,34 +149,36 @@ impl World {
             return Some(CommandBody::SetMaintenance { node, expected_version, reason: None });
         }
         let verb = match node.provision.state {
-            At::Enroll => ProvisionVerb::Manage,
-            At::Manageable | At::InspectFailed if self.exec.chance(8) => ProvisionVerb::Inspect,
-            At::Manageable if self.exec.chance(8) => ProvisionVerb::Clean(vec![Step::EraseDevices]),
-            At::Manageable if self.exec.chance(4) => ProvisionVerb::Adopt(self.any_deployment()),
-            At::Manageable => ProvisionVerb::Provide,
-            At::InspectFailed | At::AdoptFailed => ProvisionVerb::Manage,
-            At::Available if self.exec.chance(10) => ProvisionVerb::Manage,
-            At::Available => ProvisionVerb::Deploy(self.any_deployment()),
-            At::CleanFailed => ProvisionVerb::Manage,
-            At::DeployFailed | At::Error if self.exec.chance(50) => ProvisionVerb::Undeploy,
-            At::DeployFailed | At::Error => ProvisionVerb::Rebuild(Some(self.any_deployment())),
+            At::Enroll => Action::Manage,
+            At::Manageable | At::InspectFailed if self.exec.chance(8) => Action::Inspect,
+            At::Manageable if self.exec.chance(8) => Action::Clean(vec![Step::EraseDevices]),
+            At::Manageable if self.exec.chance(4) => Action::Adopt((*self.any_deployment()).into()),
+            At::Manageable => Action::Provide,
+            At::InspectFailed | At::AdoptFailed => Action::Manage,
+            At::Available if self.exec.chance(10) => Action::Manage,
+            At::Available => Action::Deploy((*self.any_deployment()).into()),
+            At::CleanFailed => Action::Manage,
+            At::DeployFailed | At::Error if self.exec.chance(50) => Action::Undeploy,
+            At::DeployFailed | At::Error => Action::Rebuild((*self.any_deployment()).into()),
             At::Active if self.exec.chance(25) => {
                 return Some(self.any_power(node.id));
             }
-            At::Active if self.exec.chance(25) => {
-                ProvisionVerb::Rebuild(self.exec.chance(50).then(|| self.any_deployment()))
-            }
+            At::Active if self.exec.chance(25) => Action::Rebuild(if self.exec.chance(50) {
+                (*self.any_deployment()).into()
+            } else {
+                DeployOrder::repeat()
+            }),
             At::Active if self.exec.chance(20) => rescue(),
-            At::Active if self.exec.chance(20) => ProvisionVerb::Service(self.any_steps()),
-            At::Active if self.exec.chance(30) => ProvisionVerb::Undeploy,
+            At::Active if self.exec.chance(20) => Action::Service(self.any_steps()),
+            At::Active if self.exec.chance(30) => Action::Undeploy,
             At::Rescue | At::RescueFailed if self.exec.chance(20) => rescue(),
-            At::Rescue | At::RescueFailed | At::UnrescueFailed => ProvisionVerb::Unrescue,
-            At::ServiceFailed if self.exec.chance(30) => ProvisionVerb::Service(self.any_steps()),
-            At::ServiceFailed => ProvisionVerb::Abort,
+            At::Rescue | At::RescueFailed | At::UnrescueFailed => Action::Unrescue,
+            At::ServiceFailed if self.exec.chance(30) => Action::Service(self.any_steps()),
+            At::ServiceFailed => Action::Abort,
             At::DeployHold | At::CleanHold | At::ServiceHold if self.exec.chance(40) => {
-                ProvisionVerb::Unhold
+                Action::Unhold
             }
-            At::WaitCallBack if self.exec.chance(3) => ProvisionVerb::Undeploy,
+            At::WaitCallBack if self.exec.chance(3) => Action::Undeploy,
             At::Active => return None,
             At::Verifying
             | At::Inspecting
@@ -191,7 +197,7 @@ impl World {
             | At::Servicing
             | At::ServiceWait
             | At::ServiceHold => {
-                return self.exec.chance(4).then(|| provision(node.id, ProvisionVerb::Abort));
+                return self.exec.chance(4).then(|| provision(node.id, Action::Abort));
             }
         };
         Some(provision(node.id, verb))
@@ -201,13 +207,7 @@ impl World {
         let targets =
             [PowerTarget::On, PowerTarget::Off, PowerTarget::Reboot, PowerTarget::SoftReboot];
         let target = targets[self.exec.below(4)];
-        CommandBody::SetPower {
-            node,
-            expected_version: None,
-            target,
-            limit_seconds: None,
-            boot_device: None,
-        }
+        CommandBody::from(Order::new(node, Action::power(target)))
     }
 
     /// Random steps for a service request.
@@ -244,12 +244,12 @@ impl World {
             }
             let verb = match found.provision.state {
                 At::Enroll | At::CleanFailed | At::InspectFailed | At::AdoptFailed => {
-                    Some(ProvisionVerb::Manage)
+                    Some(Action::Manage)
                 }
-                At::Manageable => Some(ProvisionVerb::Provide),
-                At::Available => Some(ProvisionVerb::Deploy(spec())),
+                At::Manageable => Some(Action::Provide),
+                At::Available => Some(Action::Deploy((*spec()).into())),
                 At::Active | At::DeployFailed | At::Error => {
-                    Some(ProvisionVerb::Rebuild(Some(spec())))
+                    Some(Action::Rebuild((*spec()).into()))
                 }
                 At::Verifying
                 | At::Inspecting
@@ -265,12 +265,11 @@ impl World {
                 | At::Unrescuing
                 | At::Servicing
                 | At::ServiceWait => None,
-                At::Rescue | At::RescueFailed | At::UnrescueFailed => Some(ProvisionVerb::Unrescue),
-                At::ServiceFailed => Some(ProvisionVerb::Abort),
-                At::DeployHold | At::CleanHold | At::ServiceHold => Some(ProvisionVerb::Unhold),
+                At::Rescue | At::RescueFailed | At::UnrescueFailed => Some(Action::Unrescue),
+                At::ServiceFailed => Some(Action::Abort),
+                At::DeployHold | At::CleanHold | At::ServiceHold => Some(Action::Unhold),
             };
-            let deploys =
-                matches!(verb, Some(ProvisionVerb::Deploy(_) | ProvisionVerb::Rebuild(_)));
+            let deploys = matches!(verb, Some(Action::Deploy(_) | Action::Rebuild(_)));
             let body = match verb {
                 _ if found.maintenance.is_some() => {
                     Some(CommandBody::SetMaintenance { node, expected_version: None, reason: None })
@@ -297,8 +296,8 @@ impl World {
     }
 }
 
-fn rescue() -> ProvisionVerb {
-    ProvisionVerb::Rescue { password_hash: "$6$salt$hash".to_owned() }
+fn rescue() -> Action {
+    Action::Rescue { password_hash: "$6$salt$hash".to_owned() }
 }
 
 fn requested(step: &str, priority: u32) -> RequestedStep {
@@ -306,8 +305,8 @@ fn requested(step: &str, priority: u32) -> RequestedStep {
     RequestedStep { step, args: Default::default(), priority, limit_seconds: None }
 }
 
-fn provision(node: NodeId, verb: ProvisionVerb) -> CommandBody {
-    CommandBody::Provision { node, expected_version: None, verb }
+fn provision(node: NodeId, verb: Action) -> CommandBody {
+    CommandBody::from(Order::new(node, verb))
 }
 
 fn deployment(image: Option<Image>) -> DeploymentSpec {
@@ -324,5 +323,6 @@ fn deployment(image: Option<Image>) -> DeploymentSpec {
         network_boot: None,
         installation: None,
         boot_timeout_seconds: None,
+        has_exact_boot_timeout: false,
     }
 }

@@ -35,9 +35,7 @@ pub(crate) struct Deploy {
     #[command(flatten)]
     details: DeploymentArguments,
     #[command(flatten)]
-    network: NodeNetworkData,
-    #[command(flatten)]
-    kexec: Kexec,
+    options: OrderOptions,
     #[command(flatten)]
     digest: DigestWait,
     #[command(flatten)]
@@ -53,9 +51,7 @@ pub(crate) struct Rebuild {
     #[command(flatten)]
     details: DeploymentArguments,
     #[command(flatten)]
-    network: NodeNetworkData,
-    #[command(flatten)]
-    kexec: Kexec,
+    options: OrderOptions,
     #[command(flatten)]
     digest: DigestWait,
     #[command(flatten)]
@@ -64,17 +60,12 @@ pub(crate) struct Rebuild {
     reset: Reset,
 }
 
-/// The part of the config drive that differs between the nodes of one command.
-#[derive(Debug, clap::Args)]
-pub(crate) struct NodeNetworkData {
+/// The options that apply to one order, and that no rebuild inherits.
+#[derive(Debug, Clone, Copy, Default, clap::Args)]
+pub(crate) struct OrderOptions {
     /// Put each node's own `network_data` on its config drive
     #[arg(long, help_heading = "Config drive")]
     pub(crate) node_network_data: bool,
-}
-
-/// The start of the deployed system.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Kexec {
     /// Start the system from the agent, without a firmware boot, where that is possible. Needs a
     /// config drive, and cloud-init in the image
     #[arg(long, help_heading = "Image")]
@@ -184,7 +175,7 @@ pub(crate) struct DeploymentArguments {
     pub(crate) wait_for_boot: bool,
     /// Timeout for the system to report in. Default: 30m, or more if `boot_seconds` is longer.
     #[arg(long, value_name = "DURATION", value_parser = crate::arguments::duration, requires = "wait_for_boot", help_heading = "Waiting")]
-    boot_timeout: Option<std::time::Duration>,
+    pub(crate) boot_timeout: Option<std::time::Duration>,
     #[command(flatten)]
     partitions: PartitionArguments,
     #[command(flatten)]
@@ -206,8 +197,7 @@ impl std::str::FromStr for RootDeviceHint {
 
 impl Deploy {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
-        self.order.node_network_data = self.network.node_network_data;
-        self.order.kexec = self.kexec.kexec;
+        self.order.options = self.options;
         self.order.verb.wait.skips_digest = self.digest.no_wait_for_digest;
         let spec =
             Some(self.details.uploaded(session, self.image.as_deref(), &mut self.order).await?);
@@ -234,8 +224,7 @@ impl Adopt {
 
 impl Rebuild {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
-        self.order.node_network_data = self.network.node_network_data;
-        self.order.kexec = self.kexec.kexec;
+        self.order.options = self.options;
         self.order.verb.wait.skips_digest = self.digest.no_wait_for_digest;
         let is_repeat = self.image.is_none() && self.details.is_bare();
         let spec = match is_repeat {
@@ -259,6 +248,7 @@ impl DeploymentArguments {
         order: &mut Order,
     ) -> Result<DeploymentSpec, Failure> {
         order.verb.wait.wait |= self.wait_for_boot;
+        order.exact_boot_timeout = self.boot_timeout.is_some();
         let mut spec = self.spec(image)?;
         if let Some((argument, image)) = image.zip(spec.image.as_mut()) {
             order.supply(session, argument, image).await?;
@@ -295,10 +285,12 @@ impl DeploymentArguments {
             ramdisk: self.ramdisk.clone(),
             kernel_arguments: self.kernel_arguments.clone(),
             traits: self.traits.clone(),
-            boot_timeout_seconds: if self.wait_for_boot {
-                bessemer_domain::model::node::DeploymentSpec::boot_timeout_for(self.boot_timeout)
-            } else {
-                0
+            boot_timeout_seconds: match self.boot_timeout {
+                Some(chosen) => u32::try_from(chosen.as_secs()).unwrap_or(u32::MAX).max(1),
+                None if self.wait_for_boot => {
+                    bessemer_domain::model::node::DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS
+                }
+                None => 0,
             },
         })
     }

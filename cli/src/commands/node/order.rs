@@ -53,9 +53,9 @@ pub(crate) struct Order {
     #[arg(skip)]
     pub(super) reset: Vec<String>,
     #[arg(skip)]
-    pub(super) node_network_data: bool,
+    pub(super) options: super::deploy::OrderOptions,
     #[arg(skip)]
-    pub(super) kexec: bool,
+    pub(super) exact_boot_timeout: bool,
 }
 
 impl Order {
@@ -80,8 +80,9 @@ impl Order {
             order.expected_facts.clone_from(&self.expect);
             order.allocation = self.allocation.clone().unwrap_or_default();
             order.unallocated = unallocated;
-            order.node_network_data = self.node_network_data;
-            order.kexec = self.kexec;
+            order.node_network_data = self.options.node_network_data;
+            order.kexec = self.options.kexec;
+            order.exact_boot_timeout = self.exact_boot_timeout;
             order
         };
         if change.selection.is_dry_run() {

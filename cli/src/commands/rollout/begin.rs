@@ -16,7 +16,7 @@ use bessemer_proto::v1::{
 
 use super::{follow, label, status, view};
 use crate::arguments::{Mutation, Wait, duration};
-use crate::commands::node::deploy::{DeploymentArguments, Kexec, NodeNetworkData, Reset};
+use crate::commands::node::deploy::{DeploymentArguments, OrderOptions, Reset};
 use crate::commands::node::preview;
 use crate::commands::node::refusal::with_options;
 use crate::commands::node::selection::{Selection, skipped};
@@ -47,9 +47,7 @@ pub(crate) struct RolloutArguments {
     #[command(flatten)]
     details: DeploymentArguments,
     #[command(flatten)]
-    network: NodeNetworkData,
-    #[command(flatten)]
-    kexec: Kexec,
+    options: OrderOptions,
     #[command(flatten)]
     reset: Reset,
     #[command(flatten)]
@@ -208,8 +206,9 @@ impl RolloutArguments {
             reset: self.reset.reset.clone(),
             skip_allocated,
             selector: self.selection.selector().map(ToString::to_string).unwrap_or_default(),
-            node_network_data: self.network.node_network_data,
-            kexec: self.kexec.kexec,
+            node_network_data: self.options.node_network_data,
+            kexec: self.options.kexec,
+            exact_boot_timeout: self.details.boot_timeout.is_some(),
             nodes,
             spec: Some(RolloutSpec {
                 verb: verb.to_owned(),

@@ -4,8 +4,7 @@ use crate::machine::{
     Accepted, Command, CommandBody, Event, Outcome, SealedEvent, State, Subject, decide,
 };
 use crate::model::ids::{CommandId, NodeId, RestorationId, RolloutId};
-use crate::model::order::Terms;
-use crate::model::rollout::{RolloutPlan, RolloutSpec};
+use crate::model::rollout::{RolloutOptions, RolloutPlan, RolloutSpec};
 use crate::model::{ErrorKind, RequestError, Revision, Timestamp};
 
 impl State {
@@ -113,11 +112,11 @@ impl State {
     pub fn plan_rollout(
         &self,
         spec: &RolloutSpec,
+        options: &RolloutOptions,
         nodes: &[NodeId],
         image_bytes: Option<u64>,
-        terms: &Terms,
     ) -> Result<RolloutPlan, RequestError> {
-        decide::rollout::plan(self, spec, nodes, image_bytes, terms)
+        decide::rollout::plan(self, spec, options, nodes, image_bytes)
     }
 
     /// Records that this state comes from a backup, and holds all nodes. This is not a command: it

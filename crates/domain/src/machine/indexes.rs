@@ -6,6 +6,7 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::machine::ring::Rings;
 use crate::model::Timestamp;
+use crate::model::allocation::{Allocation, Membership};
 use crate::model::baseline::Baseline;
 use crate::model::ids::{AllocationId, NodeId, NodeName, RolloutId, TemplateId};
 use crate::model::node::{BmcTarget, Node, NodeSpec, ProvisionState};
@@ -24,6 +25,11 @@ pub(crate) struct Indexes {
     /// The holder of a machine, and its duplicate.
     pub(crate) duplicates: OrdSet<(NodeId, NodeId)>,
     pub(crate) allocation_by_name: OrdMap<NodeName, AllocationId>,
+    /// The members of each group, with their numbers.
+    pub(crate) allocations_by_group: OrdMap<String, OrdSet<(usize, AllocationId)>>,
+    pub(crate) expiring_allocations: OrdSet<AllocationId>,
+    /// Whether any conductor, online or not, has announced that it publishes.
+    pub(crate) has_publishers: bool,
     /// Allocatable nodes by resource class, longest available first.
     pub(crate) offered: OrdSet<(String, Timestamp, NodeId)>,
     /// Each node's key in `offered`.
@@ -36,6 +42,30 @@ pub(crate) struct Indexes {
 }
 
 impl Indexes {
+    pub(crate) fn add_allocation(&mut self, allocation: &Allocation) {
+        let id = allocation.id;
+        self.allocation_by_name.extend(allocation.spec.name.clone().map(|name| (name, id)));
+        self.expiring_allocations.extend(allocation.expiry.map(|_| id));
+        if let Some(Membership { group, number, .. }) = &allocation.membership {
+            self.allocations_by_group.entry(group.clone()).or_default().insert((*number, id));
+        }
+    }
+
+    pub(crate) fn remove_allocation(&mut self, allocation: &Allocation) {
+        if let Some(name) = &allocation.spec.name {
+            self.allocation_by_name.remove(name);
+        }
+        self.expiring_allocations.remove(&allocation.id);
+        if let Some(Membership { group, number, .. }) = &allocation.membership
+            && let Some(members) = self.allocations_by_group.get_mut(group)
+        {
+            members.remove(&(*number, allocation.id));
+            if members.is_empty() {
+                self.allocations_by_group.remove(group);
+            }
+        }
+    }
+
     pub(crate) fn add_node(&mut self, node: &Node) {
         self.rename(node.id, None, node.name.as_ref());
         self.adopt(node.id, None, node.spec.parent_node);

@@ -20,12 +20,12 @@ pub mod rules;
 mod state;
 
 pub use self::chain::{BrokenChain, ChainVerifier};
-pub use self::command::{Command, CommandBody, ProvisionVerb};
-pub use self::event::{Event, EventRecord, SealedEvent, Subject};
+pub use self::command::{Command, CommandBody};
+pub use self::event::{Event, EventRecord, RecordedBinding, RecordedRollout, SealedEvent, Subject};
 
 pub use self::operations::Operations;
 pub use self::outcome::{Accepted, Outcome};
 
-pub use self::record::{BootSettings, Hold, NodeRecord, StoredParts};
+pub use self::record::{BootSettings, Hold, NodeRecord};
 pub use self::resources::Resources;
 pub use self::state::{Change, Gap, Restored, State, Tip};

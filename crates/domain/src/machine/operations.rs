@@ -79,10 +79,6 @@ impl Operations {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.all.is_empty()
-    }
-
     fn insert(&mut self, operation: Operation) {
         let key = operation.revision;
         let newest = self.by_id.entry(operation.order.id).or_insert(key);

@@ -1,6 +1,7 @@
 //! The resources of one kind in the state: versions, ids that are never reused, and unique keys.
 
 use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
 use crate::machine::EventRecord;
@@ -16,6 +17,32 @@ pub struct Resources<S: Spec> {
     pub(crate) deleted: OrdMap<S::Id, u64>,
     by_key: OrdMap<S::Key, S::Id>,
     by_node: OrdSet<(NodeId, S::Id)>,
+}
+
+/// The stored form, without the indexes.
+#[derive(Serialize, Deserialize)]
+struct Stored<K, D> {
+    known: K,
+    deleted: D,
+}
+
+impl<S: Spec<Id: Serialize>> Serialize for Resources<S>
+where
+    Resource<S>: Serialize,
+{
+    fn serialize<W: Serializer>(&self, serializer: W) -> Result<W::Ok, W::Error> {
+        Stored { known: &self.known, deleted: &self.deleted }.serialize(serializer)
+    }
+}
+
+impl<'de, S: Spec<Id: Deserialize<'de>>> Deserialize<'de> for Resources<S>
+where
+    Resource<S>: Deserialize<'de>,
+{
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let Stored { known, deleted } = Stored::deserialize(deserializer)?;
+        Ok(Self::new(known, deleted))
+    }
 }
 
 impl<S: Spec> Default for Resources<S> {

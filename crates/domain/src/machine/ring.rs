@@ -32,16 +32,9 @@ struct Ring {
 }
 
 impl Rings {
-    /// The rings of the conductors that are online.
+    /// The rings of the conductors that are online. Subjects are assigned to those that publish, or
+    /// to all if none is known to publish.
     pub fn new<'a>(conductors: impl Iterator<Item = &'a Conductor>) -> Self {
-        Self::with_publishers(conductors, |_| true)
-    }
-
-    /// Assigns subjects to the conductors that publish, or to all if none is known to publish.
-    pub(crate) fn with_publishers<'a>(
-        conductors: impl Iterator<Item = &'a Conductor>,
-        publishes: impl Fn(&ConductorId) -> bool,
-    ) -> Self {
         let mut online: Vec<_> = conductors.filter(|conductor| conductor.online).collect();
         online.sort_by_key(|conductor| &conductor.id);
         let mut members: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -60,8 +53,8 @@ impl Rings {
             Arc::clone(built.entry(names).or_insert_with_key(|names| Arc::new(Ring::new(names))))
         };
         // A draining conductor keeps publishing.
-        if online.iter().any(|conductor| publishes(&conductor.id)) {
-            online.retain(|conductor| publishes(&conductor.id));
+        if online.iter().any(|conductor| conductor.publishes_to.is_some()) {
+            online.retain(|conductor| conductor.publishes_to.is_some());
         }
         let publishers = ring_of(online.iter().map(|conductor| &conductor.id).collect());
         let mut by_domain: BTreeMap<String, BTreeMap<_, _>> = BTreeMap::new();
@@ -162,6 +155,8 @@ mod tests {
             online: true,
             since: Timestamp::default(),
             draining: false,
+            http_url: None,
+            publishes_to: None,
         }
     }
 

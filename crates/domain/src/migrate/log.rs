@@ -133,7 +133,7 @@ pub fn convert(
     let mut events = Vec::from_iter(raised);
     let (mut refused, mut accepted_at) = (Vec::new(), Vec::new());
     for (position, json) in tail.iter().enumerate() {
-        match Command::decode(json.as_ref()).map(|command| state.apply(&command)) {
+        match super::command::decode(&state, json.as_ref()).map(|command| state.apply(&command)) {
             Ok((Ok(_), sealed)) => {
                 accepted_at.extend(sealed.first().map(|event| event.record.at));
                 events.extend(sealed);

@@ -6,6 +6,7 @@
 //! | module | job |
 //! |---|---|
 //! | `reader` | decodes a snapshot of any level, folds events, and converts the result |
+//! | `snapshot`, `command` | the forms that snapshots and commands had up to level 8 |
 //! | `level_7` | the records and folds of levels 0 to 7, and their conversion to level 8 |
 //! | `level_8` | the conversion to level 9 |
 //! | [`log`] | matches a log with its events, and settles the commands whose events were lost |
@@ -13,10 +14,12 @@
 //!
 //! No other layer imports this one.
 
+mod command;
 mod level_7;
 mod level_8;
 pub mod log;
 pub mod past;
 mod reader;
+mod snapshot;
 
 pub use self::reader::Reader;

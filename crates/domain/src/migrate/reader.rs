@@ -1,6 +1,6 @@
 //! A state that is read from a snapshot and events of any feature level.
 
-use super::{level_7, level_8};
+use super::{level_7, level_8, snapshot};
 use crate::machine::{Event, EventRecord, SealedEvent, State, Subject, Tip};
 use crate::model::ids::CommandId;
 use crate::model::{EventHash, FeatureLevel, Timestamp};
@@ -26,7 +26,11 @@ impl Reader {
     /// # Errors
     /// If the bytes are damaged, or a later version wrote them in a form that this one cannot read.
     pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
-        let (level, state) = State::decode_any(json)?;
+        // An earlier layout is noticed within its first fields.
+        if let Ok(state) = State::decode(json) {
+            return Ok(Self::at_level(FeatureLevel::CURRENT, state));
+        }
+        let (level, state) = snapshot::rearrange(json)?;
         let mut reader = Self::at_level(level, state);
         if level <= level_7::LAST {
             reader.old = level_7::Records::decode(json)?;

@@ -23,10 +23,6 @@ pub struct CleaningPolicy {
 }
 
 impl CleaningPolicy {
-    pub(crate) fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
-
     pub(crate) fn erases_between_tenants(self) -> bool {
         self.erase_devices_priority != Some(0)
     }

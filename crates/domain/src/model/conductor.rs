@@ -38,6 +38,12 @@ pub struct Conductor {
     /// until an operator ends it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
+    /// The base URL at which it accepts boot reports, if it has announced one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http_url: Option<String>,
+    /// The servers to which it has announced that it publishes events.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub publishes_to: Option<PublishTarget>,
 }
 
 impl Conductor {

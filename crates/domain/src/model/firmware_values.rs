@@ -239,10 +239,6 @@ struct Entry {
 }
 
 impl FirmwareStore {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.nodes.is_empty()
-    }
-
     pub(crate) fn get(&self, node: NodeId) -> Option<FirmwareValues<'_>> {
         let entry = self.nodes.get(&node)?;
         let shared = &self.tables.get(&entry.table)?.values;

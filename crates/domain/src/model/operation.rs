@@ -63,7 +63,8 @@ impl fmt::Display for OperationKind {
 /// An accepted order. The events that follow it in its command have the deployment and the steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Order {
+#[cfg_attr(test, schemars(rename = "Order"))]
+pub struct AcceptedOrder {
     /// The operation's id.
     pub id: OperationId,
     /// The action.
@@ -173,7 +174,7 @@ pub struct OperationEnd {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
     /// The order.
-    pub order: Order,
+    pub order: AcceptedOrder,
     /// The node.
     pub node: NodeId,
     /// The caller.

@@ -43,10 +43,6 @@ fn token(secret: &str, purpose: &str) -> String {
 }
 
 impl UrlSecrets {
-    pub(crate) fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-
     /// Sets the secret of a deployment or, without one, of the deploy ramdisk. Of the other
     /// deployments, only `previous` keeps its secret.
     pub(crate) fn set(

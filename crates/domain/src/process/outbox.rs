@@ -238,6 +238,8 @@ mod tests {
             online: true,
             since: Timestamp::default(),
             draining: false,
+            http_url: None,
+            publishes_to: None,
         };
         let mut state = State {
             conductors: conductors.iter().map(|id| ((*id).clone(), online(id))).collect(),

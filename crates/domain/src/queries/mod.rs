@@ -17,6 +17,7 @@ pub mod network;
 
 pub mod preview;
 pub mod readiness;
+pub mod resolve;
 pub mod rollout;
 pub mod selection;
 pub mod share;

@@ -16,13 +16,13 @@ use crate::model::node::{
     Deployment, Disk, FirmwareStep, ImageChecksum, Node, Plan, PlanKind, PlannedStep, PowerState,
     PowerTarget, ResolvedImage, Step,
 };
-use crate::model::order::{Expectation, ExpectedOccupant, Part, Terms};
+use crate::model::order::{Action, Expectation, ExpectedOccupant, Part, PreviewCondition};
 use crate::model::rollout::{RolloutOptions, RolloutSpec};
 use crate::model::survey::{
     DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Relocation, Shortfall, Source, Survey,
     Work, plan,
 };
-use crate::model::{Cause, ErrorKind, Invalid, Problem, Reason, RequestError};
+use crate::model::{Cause, Invalid, Problem, Reason, RequestError};
 
 /// The mark of [`without_fates`]. It is no hexadecimal digit.
 const UNVERIFIED: char = 'u';
@@ -82,7 +82,8 @@ pub fn are_facts_of(facts: &str, node: NodeId) -> bool {
 /// # Errors
 /// The command's rejection.
 pub fn preview(state: &State, command: &Command) -> Result<Preview, RequestError> {
-    let resets_root = command.body.terms().is_some_and(|it| !it.keeps(Part::RootDisk));
+    let order = command.body.action().and_then(Action::deployment);
+    let resets_root = order.is_some_and(|order| !order.reset.keeps(Part::RootDisk));
     of_events(state, &decide(state, command)?, resets_root)
 }
 
@@ -93,16 +94,17 @@ pub fn preview(state: &State, command: &Command) -> Result<Preview, RequestError
 pub fn preview_turn(
     state: &State,
     spec: &RolloutSpec,
-    terms: &Terms,
+    options: &RolloutOptions,
     node: NodeId,
 ) -> Result<Preview, RequestError> {
     let origin = (PlanId::new(Uuid::nil()), RolloutId::new(Uuid::nil()));
-    if let Some(options) = terms.rollout.as_deref().filter(|_| spec.runs_runbooks()) {
+    let Some(order) = spec.order() else {
         return preview_runbook(state, origin, spec, options, node);
-    }
-    let mut events = rollout::turn(state, origin, spec, terms, node, false)?;
+    };
+    let has_key_limits = !options.key_limits.is_empty();
+    let mut events = rollout::turn(state, origin, spec, node, has_key_limits, false)?;
     network::complete_plans(state, &mut events);
-    let mut preview = of_events(state, &events, !terms.keeps(Part::RootDisk))?;
+    let mut preview = of_events(state, &events, !order.reset.keeps(Part::RootDisk))?;
     if preview.start == Some(Start::Kexec) && spec.limits.canary > 0 {
         preview.notes.push("a canary is booted through the firmware instead".to_owned());
     }
@@ -185,24 +187,23 @@ fn of_events(
     Ok(preview)
 }
 
-/// Binds `terms` to the `facts` of an earlier preview of `command`. `decide`
-/// then rejects the order if the facts have changed, or if the node changes before it is applied.
-pub fn bind(state: &State, command: &Command, facts: &str, terms: &mut Terms) {
-    let (kind, mut details) = match confirm(state, command, facts) {
-        Ok(expectation) => return terms.expectation = Some(expectation),
-        Err(refused) => refused.into_parts(),
-    };
-    terms.preview_refusal = Some(if let ErrorKind::Invalid(invalid) = kind {
-        invalid
-    } else {
-        // `decide` normally repeats the rejection, before it looks at the terms.
-        details = Some(Box::new(Cause::PreviewOutdated.into()));
-        let reason = format!(
-            "has changed since the order was refused ({kind}). Nothing was done; preview it again"
-        );
-        Invalid::new("node", "", reason)
-    });
-    terms.preview_details = details;
+/// The condition that binds `command` to the `facts` of an earlier preview. `decide` then rejects
+/// the order if the facts have changed, or if the node changes before it is applied.
+#[must_use]
+pub fn bind(state: &State, command: &Command, facts: &str) -> PreviewCondition {
+    match confirm(state, command, facts) {
+        Ok(expectation) => PreviewCondition::Confirmed(Box::new(expectation)),
+        Err(refused) if refused.invalid().is_some() => PreviewCondition::Refused(refused),
+        // `decide` normally repeats the rejection, before it looks at the conditions.
+        Err(refused) => {
+            let reason = format!(
+                "has changed since the order was refused ({}). Nothing was done; preview it again",
+                refused.kind()
+            );
+            let invalid = Invalid::new("node", "", reason);
+            PreviewCondition::Refused(RequestError::new(invalid, Cause::PreviewOutdated))
+        }
+    }
 }
 
 fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation, RequestError> {

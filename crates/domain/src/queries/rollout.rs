@@ -27,8 +27,11 @@ pub fn due_checks<'a>(
 }
 
 /// The names of the runbooks whose steps have been edited since the rollout copied them.
-pub fn edited_runbooks<'a>(state: &'a State, rollout: &Rollout) -> impl Iterator<Item = &'a str> {
-    let turns = state.rollout_turns(rollout.id).filter(|_| !rollout.standing.is_final());
+pub fn edited_runbooks<'a>(
+    state: &'a State,
+    rollout: &'a Rollout,
+) -> impl Iterator<Item = &'a str> {
+    let turns = rollout.turns.as_ref().filter(|_| !rollout.standing.is_final());
     let copies = turns.into_iter().flat_map(|it| &it.schedule.options.runbooks);
     let edited = copies.filter(|copy| {
         state.runbook(copy.name.as_str()).is_some_and(|it| it.spec.steps != copy.steps)
@@ -41,7 +44,7 @@ pub fn edited_runbooks<'a>(state: &'a State, rollout: &Rollout) -> impl Iterator
 #[must_use]
 pub fn restarts<'a>(
     state: &'a State,
-    options: Option<&RolloutOptions>,
+    options: &RolloutOptions,
     nodes: &[NodeId],
 ) -> BTreeMap<&'a str, u32> {
     let restarts_anyway = |step: &RequestedStep| {
@@ -50,12 +53,13 @@ pub fn restarts<'a>(
             step.asked().map(FirmwareStep::read) == Some(Ok(Some(FirmwareStep::ResetBios)));
         step.needs_agent() || resets_bios || matches!(step, Step::Reboot(_) | Step::PowerOff(_))
     };
-    let runbooks = options.iter().flat_map(|it| &it.runbooks);
-    let runbooks: Vec<_> = runbooks
+    let runbooks: Vec<_> = options
+        .runbooks
+        .iter()
         .map(|it| (Baseline::of(&it.steps), it.steps.iter().any(restarts_anyway)))
         .collect();
     let is_restarted = |node: &Node| {
-        let Some(index) = options.and_then(|it| it.runbook_of(node)) else { return true };
+        let Some(index) = options.runbook_of(node) else { return true };
         let ((baseline, restarts), values) = (&runbooks[index], state.firmware_values(node.id));
         baseline.drift(values) != Drift::Equal && (*restarts || baseline.needs_restart(values))
     };
@@ -71,17 +75,17 @@ pub fn restarts<'a>(
 
 /// The nodes whose firmware a rollout waits for.
 pub fn unread(state: &State) -> impl Iterator<Item = (RolloutId, NodeId)> {
-    let turns = state.rollouts().filter_map(|it| Some((it.id, state.rollout_turns(it.id)?)));
+    let turns = state.rollouts().filter_map(|it| Some((it.id, it.turns.as_ref()?)));
     turns.flat_map(|(id, turns)| turns.unread.iter().map(move |node| (id, *node)))
 }
 
-fn readings(state: &State, rollout: &Rollout) -> Option<String> {
-    let count = state.rollout_turns(rollout.id)?.unread.len();
+fn readings(rollout: &Rollout) -> Option<String> {
+    let count = rollout.turns.as_ref()?.unread.len();
     (count > 0).then(|| format!("the firmware of {count} nodes without drift to be read again"))
 }
 
 fn releases(state: &State, rollout: &Rollout) -> Option<String> {
-    let turns = state.rollout_turns(rollout.id)?;
+    let turns = rollout.turns.as_ref()?;
     let mut waiting = turns.waiting.iter().filter(|it| turns.awaits_release(**it));
     let first = label_of(state, *waiting.next()?);
     Some(match waiting.count() {
@@ -96,7 +100,7 @@ pub fn waiting_on(state: &State, rollout: &Rollout) -> Option<WaitingOn> {
     let Some(node) = rollout.in_flight.iter().find_map(|id| state.node(*id)) else {
         let what = if rollout.standing == Standing::Running {
             releases(state, rollout)
-                .or_else(|| readings(state, rollout))
+                .or_else(|| readings(rollout))
                 .unwrap_or_else(|| "the release of its held nodes".to_owned())
         } else {
             format!("somebody to resume or abort it: it is {}", rollout.standing.as_str())

@@ -61,9 +61,9 @@ impl<'a> Followers<'a> {
         let named = |name: Option<&ConductorId>| {
             name.and_then(|name| self.by_name.get(name)).into_iter().flatten().copied()
         };
-        let any_publishes = self.any_publishes || !state.publishers.is_empty();
+        let any_publishes = self.any_publishes || state.indexes.has_publishers;
         let publisher = any_publishes.then(|| state.publisher(subject)).flatten();
-        let has_announced = publisher.is_some_and(|id| state.publishers.contains_key(id));
+        let has_announced = publisher.is_some_and(|id| state.publish_target(id).is_some());
         let publishers =
             named(publisher).filter(|index| has_announced || self.all[*index].publishes);
         let mut indexes: Vec<_> = workers.into_iter().flat_map(named).chain(publishers).collect();

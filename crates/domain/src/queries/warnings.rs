@@ -3,24 +3,22 @@
 use uuid::Uuid;
 
 use super::installer_disk::has_id;
+use crate::machine::State;
 use crate::machine::rules::cleaning::{interface_of, is_cleaned};
-use crate::machine::{CommandBody, ProvisionVerb, State};
 use crate::model::disks::selected;
 use crate::model::ids::PlanId;
 use crate::model::node::{
     ConfigDrive, DeployInterface, DeploymentSpec, Node, StaticNetwork, Step, drive_network_problem,
 };
+use crate::model::order::Action;
 use crate::model::port::{LinkKey, MacAddress};
 
 /// The warnings for an order that is given to the node now. They are not stored.
 #[must_use]
-pub fn of_order(state: &State, node: &Node, body: &CommandBody) -> Vec<String> {
-    let verb =
-        if let CommandBody::Provision { verb, .. } = body.order() { Some(verb) } else { None };
-    let cleans = matches!(verb, Some(ProvisionVerb::Provide | ProvisionVerb::Clean(_)))
-        || matches!(body.order(), CommandBody::ProvideAndDeploy { .. });
+pub fn of_order(state: &State, node: &Node, action: &Action) -> Vec<String> {
+    let cleans = matches!(action, Action::Provide | Action::Clean(_) | Action::ProvideAndDeploy(_));
     let is_in_band = !node.spec.interface("inspect").ends_with("redfish");
-    let inspects = matches!(verb, Some(ProvisionVerb::Inspect)) && is_in_band;
+    let inspects = *action == Action::Inspect && is_in_band;
     let mut warnings = Vec::new();
     // A selection skips such a node, so the caller has named it.
     if (cleans || inspects) && state.system(node).is_some() {
@@ -31,7 +29,7 @@ pub fn of_order(state: &State, node: &Node, body: &CommandBody) -> Vec<String> {
              this order, and `node adopt` keeps the system"
         ));
     }
-    if matches!(verb, Some(ProvisionVerb::Undeploy))
+    if *action == Action::Undeploy
         && interface_of(node) == DeployInterface::Noop
         && is_cleaned(state, node)
     {
@@ -41,7 +39,7 @@ pub fn of_order(state: &State, node: &Node, body: &CommandBody) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if let Some(ProvisionVerb::Clean(steps)) = verb {
+    if let Action::Clean(steps) = action {
         warnings.extend(of_step_order(state, node, steps));
     }
     warnings

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::allocation::{AllocationOutcome, AllocationSpec, GroupRequest};
 use bessemer_domain::model::ids::{AllocationId, ConductorId, NodeId, NodeName};
 use bessemer_domain::model::node::{FieldChange, MachineHealth, NodeSpec};
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::rollout::RolloutVerb;
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::{Command, CommandBody, Timestamp};
@@ -40,7 +39,14 @@ fn fleet(racks: &str) -> World {
             ..NodeSpec::default()
         });
         let node = node(number);
-        world.expect(CommandBody::CreateNode { node, name: None, spec, ports: Vec::new() });
+        world.expect(CommandBody::CreateNode {
+            node,
+            name: None,
+            spec,
+            ports: Vec::new(),
+            has_system: false,
+            has_automatic_lessee: false,
+        });
         world.expect(CommandBody::MakeAvailable { node });
     }
     world.subject = node(0);
@@ -128,7 +134,7 @@ pub(crate) fn scenario() -> World {
     world.expect(CommandBody::DeleteAllocations { allocations: all(&world) });
     assert_eq!(allocate(&mut world, 2, "name:job;same:extra.rack;ttl:600"), "aa");
     renew(&mut world, Some(1));
-    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.verb(Action::Deploy(deployment().into())).unwrap();
     assert_eq!(expire(&mut world), 1);
     assert_eq!(allocate(&mut world, 1, "ttl:600"), "a");
     world
@@ -186,10 +192,9 @@ fn refused_group_leaves_its_name_free() {
 fn shortage_of_a_project_counts_only_its_nodes() {
     let mut world = fleet("aaa");
     world.update(FieldChange::Owner("red".into())).unwrap();
-    let terms = Terms { own_nodes_only: true, ..Terms::default() };
-    let body = request(&world, 2, "owner:red").with_terms(terms);
+    let body = request(&world, 2, "owner:red");
     assert_eq!(
-        world.send(body).unwrap_err().to_string(),
+        world.send_as(Some("red"), body).unwrap_err().to_string(),
         "condition `resource_class` leaves 1 of the 2 needed: a node must have the resource class \
          `gold`, and there are no others"
     );
@@ -231,8 +236,8 @@ fn expiry_waits_for_the_renewed_deadline_and_starts_no_work() {
 fn expiry_spares_a_node_that_was_deployed_or_adopted() {
     let spec = || Box::new(deployment());
     for verbs in [
-        vec![ProvisionVerb::Deploy(spec()), ProvisionVerb::Abort],
-        vec![ProvisionVerb::Manage, ProvisionVerb::Adopt(spec())],
+        vec![Action::Deploy((*spec()).into()), Action::Abort],
+        vec![Action::Manage, Action::Adopt((*spec()).into())],
     ] {
         let mut world = fleet("aa");
         allocate(&mut world, 2, "ttl:1");

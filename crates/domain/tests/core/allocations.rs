@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::allocation::{AllocationOutcome, AllocationSpec};
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::node::{FieldChange, JsonMap, NodeSpec, ProvisionState};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, ErrorKind, State};
 use proptest::prelude::*;
 use uuid::Uuid;
@@ -32,11 +32,18 @@ fn offered(count: u128) -> World {
             ..NodeSpec::default()
         };
         let (node, name, ports, spec) = (node(number), None, Vec::new(), Box::new(spec));
-        world.expect(CommandBody::CreateNode { node, name, spec, ports });
+        world.expect(CommandBody::CreateNode {
+            node,
+            name,
+            spec,
+            ports,
+            has_system: false,
+            has_automatic_lessee: false,
+        });
         world.subject = node;
-        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(Action::Manage).unwrap();
         world.settle();
-        world.verb(ProvisionVerb::Provide).unwrap();
+        world.verb(Action::Provide).unwrap();
     }
     world
 }
@@ -97,10 +104,10 @@ fn undeploy_deletes_allocation_and_delete_is_refused_while_active() {
     let mut world = offered(1);
     allocate(&mut world, 1);
     world.subject = node(0);
-    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.verb(Action::Deploy(deployment().into())).unwrap();
     world.settle();
     assert!(matches!(delete(&mut world, 1), Err(ErrorKind::IllegalTransition { .. })));
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Available);
     assert_eq!(world.node().allocation, None);
@@ -116,13 +123,13 @@ fn backfill_accepts_available_or_active_node_and_reused_id() {
         backfill(&mut world, 1, node(0)).unwrap();
         assert_eq!(world.node().allocation, Some(allocation(1)));
         assert!(backfill(&mut world, 2, node(0)).is_err(), "already allocated");
-        world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+        world.verb(Action::Deploy(deployment().into())).unwrap();
         world.settle();
-        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.verb(Action::Undeploy).unwrap();
         world.settle();
         assert_eq!(world.node().allocation, None);
     }
-    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.verb(Action::Deploy(deployment().into())).unwrap();
     world.settle();
     backfill(&mut world, 2, node(0)).unwrap();
 }
@@ -166,10 +173,10 @@ proptest! {
                     prop_assert_eq!(given.is_some(), free > 0);
                 }
                 2 => drop(delete(&mut world, which + requests.saturating_sub(3))),
-                3 => drop(world.verb(ProvisionVerb::Deploy(Box::new(deployment())))),
-                4 => drop(world.verb(ProvisionVerb::Undeploy)),
-                5 => drop(world.verb(ProvisionVerb::Manage)),
-                6 => drop(world.verb(ProvisionVerb::Provide)),
+                3 => drop(world.verb(Action::Deploy(deployment().into()))),
+                4 => drop(world.verb(Action::Undeploy)),
+                5 => drop(world.verb(Action::Manage)),
+                6 => drop(world.verb(Action::Provide)),
                 7 => {
                     let reason = (requests % 2 == 0).then(|| "a look".to_owned());
                     let (node, expected_version) = (world.subject, None);

@@ -1,9 +1,9 @@
 //! Baselines: the recorded firmware values, and each node's drift.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::baseline::{Baseline, Drift};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, TemplateId};
 use bessemer_domain::model::node::{FieldChange, Firmware, FirmwareComponent, RequestedStep};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::model::template::TemplateSpec;
 use bessemer_domain::queries::firmware::{by_model, unusable_baselines};
@@ -252,7 +252,7 @@ fn assert_unknown_until_read_again(mut world: World) {
 #[test]
 fn reading_from_before_an_undeployment_does_not_show_that_there_is_no_drift() {
     let mut world = without_drift();
-    for verb in [ProvisionVerb::Deploy(Box::new(deployment())), ProvisionVerb::Undeploy] {
+    for verb in [Action::Deploy(deployment().into()), Action::Undeploy] {
         world.verb(verb).unwrap();
         world.settle();
     }

@@ -1,10 +1,10 @@
 //! The recorded facts about a BMC, and the mode of each boot.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::BootMode::{Bios, Uefi};
 use bessemer_domain::model::node::{BootChangeCause, FieldChange, MachineFact, SeenBoot, Step};
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::queries::boot_mode::{Purpose, choose};
 
 use crate::node_record::observe;
@@ -17,9 +17,9 @@ const MISREPORTED: SeenBoot = SeenBoot::new(Uefi, Some(Bios));
 
 pub(crate) fn scenario() -> World {
     let mut world = World::available();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     world.begin(Step::EraseDevicesMetadata);
     // A conductor that takes over repeats these observations.
     for _ in 0..2 {

@@ -1,13 +1,14 @@
 //! The canary of a rebuilding rollout must boot.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{ConductorId, NodeId};
-use bessemer_domain::model::node::{ProvisionState, Step, StepReport, Verb};
+use bessemer_domain::model::node::{ProvisionState, Step, StepReport};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::rollout::{RolloutSpec, RolloutVerb, Standing};
 
 use crate::rollouts::{create, fleet, id, spec, steer, succeed};
 use crate::world::{World, deployment};
+use bessemer_domain::model::rollout::RolloutWork;
 
 fn rebuilding(canary: u32) -> (World, Vec<NodeId>) {
     let (mut world, nodes) = fleet(3);
@@ -16,10 +17,11 @@ fn rebuilding(canary: u32) -> (World, Vec<NodeId>) {
     for node in &nodes {
         world.subject = *node;
         world.settle();
-        world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+        world.verb(Action::Deploy(deployment().into())).unwrap();
         world.settle();
     }
-    let spec = RolloutSpec { verb: Verb::Rebuild, deployment: deployment(), ..spec(canary, 1, 0) };
+    let spec =
+        RolloutSpec { work: RolloutWork::Rebuild(deployment().into()), ..spec(canary, 1, 0) };
     create(&mut world, 1, &spec, &nodes).unwrap();
     world.subject = nodes[0];
     (world, nodes)

@@ -1,12 +1,13 @@
 //! The site's erase priorities, and the order of clean steps.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::cleaning::CleaningPolicy;
 use bessemer_domain::model::node::{FieldChange, PlanKind, ProvisionState, Step};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::queries::warnings;
 
 use crate::world::{World, deployment};
+use bessemer_domain::model::order::Order;
 
 /// The erase steps of the cleaning after an undeploy.
 fn erase_steps(devices: Option<u32>, metadata: Option<u32>, node_erases: bool) -> Vec<String> {
@@ -17,7 +18,7 @@ fn erase_steps(devices: Option<u32>, metadata: Option<u32>, node_erases: bool) -
     };
     world.expect(CommandBody::ConfigureCleaning { policy });
     world.update(FieldChange::EraseDevices(node_erases)).unwrap();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Available);
     let plan = world.node().plan.as_ref().filter(|plan| plan.kind == PlanKind::Clean);
@@ -52,11 +53,11 @@ fn erasure_that_is_listed_before_a_deletion_runs_before_it() {
         ([EraseDevices, EraseDevicesMetadata], [EraseDevicesMetadata, EraseDevices], true),
     ] {
         let mut world = World::available();
-        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(Action::Manage).unwrap();
         world.settle();
-        let verb = ProvisionVerb::Clean(listed.to_vec());
-        let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-        let warnings = warnings::of_order(&world.state, world.node(), &body);
+        let verb = Action::Clean(listed.to_vec());
+        let body = CommandBody::from(Order::new(world.subject, verb));
+        let warnings = warnings::of_order(&world.state, world.node(), body.action().unwrap());
         assert_eq!(warnings.iter().any(|it| it.contains("in this order")), is_reordered);
         world.expect(body);
         let steps = &world.node().plan.as_ref().unwrap().steps;

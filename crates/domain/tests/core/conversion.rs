@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::migrate::Reader;
 use bessemer_domain::migrate::log::{self, Converted, LOST_SPAN_MAX, Matcher, MissingEvents};
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{FieldChange, ProvisionState, Step};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{Command, CommandBody, Event, FeatureLevel, Timestamp};
 use uuid::Uuid;
 
@@ -41,7 +41,7 @@ fn describe(world: &mut World, text: &str) {
 }
 
 fn deploy(world: &mut World) {
-    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.verb(Action::Deploy(deployment().into())).unwrap();
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn refused_command_is_reported_and_a_retry_is_not_applied_twice() {
     let retry = world.commands.last().unwrap().clone();
     describe(&mut world, "second");
     world.commands.push(retry);
-    world.verb(ProvisionVerb::Undeploy).unwrap_err();
+    world.verb(Action::Undeploy).unwrap_err();
     let converted = convert(&world, 0).unwrap();
     assert_eq!(names(&converted), ["cluster.feature_level_raised"]);
     assert_eq!(converted.refused.iter().map(|it| it.0).collect::<Vec<_>>(), [1]);

@@ -1,9 +1,9 @@
 //! Erase reports, step notes and cleaning runbooks.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::erasure::{Erasure, Level, Medium, Outcome};
 use bessemer_domain::model::node::{FieldChange, Step};
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, State};
 use serde_json::json;
 
@@ -33,7 +33,7 @@ pub(crate) fn scenario() -> World {
         .update(FieldChange::DriverInfoKey("cleaning_runbook".into(), Some("CUSTOM_A".into())))
         .unwrap();
     world.set_property("erase_minimum_level", "clear".into());
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.begin(Step::EraseDevices);
     let plan = world.node().plan.as_ref().unwrap().id;
     let mut erasure = Erasure {
@@ -86,6 +86,6 @@ fn full_report_is_recorded_once_and_kept_in_snapshot() {
     assert_eq!(last.report.step, "deploy.erase_devices");
     assert!(!last.report.ordered_by.is_empty());
     assert_eq!(snapshot.step_notes(node_id()).len(), 1);
-    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.verb(Action::Deploy(deployment().into())).unwrap();
     assert!(world.state.last_erasure(node_id()).unwrap().is_outdated);
 }

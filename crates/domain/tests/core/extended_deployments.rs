@@ -1,16 +1,16 @@
 //! Deployments that need feature level 5.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     BootcOptions, ConfigDrive, ConfigDriveFile, DeploymentSpec, ImageDownloadSource, ImageInput,
     ImageSpec, JsonMap, RequestedStep, RootFilesystem, Step,
 };
+use bessemer_domain::model::order::Action;
 
 use crate::world::{Outcome, World, bootc, custom_agent, deployment, node_id, ramdisk, requested};
 
-fn deploy(spec: DeploymentSpec) -> ProvisionVerb {
-    ProvisionVerb::Deploy(Box::new(spec))
+fn deploy(spec: DeploymentSpec) -> Action {
+    Action::Deploy(spec.into())
 }
 
 fn without_steps() -> DeploymentSpec {
@@ -83,7 +83,7 @@ pub(crate) fn scenario() -> World {
     };
     world.expect(CommandBody::ConfigureCleaning { policy });
     for spec in extended() {
-        for verb in [deploy(spec), ProvisionVerb::Undeploy] {
+        for verb in [deploy(spec), Action::Undeploy] {
             world.verb(verb).unwrap();
             world.settle();
         }
@@ -101,7 +101,7 @@ pub(crate) fn reported_boot() -> World {
 
     let mut world = World::available();
     let spec = DeploymentSpec { boot_timeout_seconds: Some(600), ..crate::world::deployment() };
-    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    world.verb(Action::Deploy(spec.into())).unwrap();
     let (node, deployment) = (world.node().id, world.node().deployment.as_ref().unwrap().id);
     let report = |address: &str| CommandBody::ReportBoot {
         node,
@@ -131,7 +131,7 @@ fn system_that_does_not_report_stays_on() {
     for (step, is_powered_off) in [(Step::WaitForBoot(600), false), (Step::BootInstance, true)] {
         let mut world = World::available();
         let spec = DeploymentSpec { boot_timeout_seconds: Some(600), ..crate::world::deployment() };
-        world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+        world.verb(Action::Deploy(spec.into())).unwrap();
         world.begin(step);
         crate::standby::fail(&mut world);
         assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);

@@ -1,12 +1,13 @@
 //! Node fields that forbid verbs, or that can change only in some states.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{FieldChange, NodeSpec, ProvisionState, Step, Trait};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, ErrorKind, State};
 use uuid::Uuid;
 
 use crate::world::{Outcome, World, deployment, node_id};
+use bessemer_domain::model::order::DeployOrder;
 
 fn update(world: &mut World, changes: Vec<FieldChange>) -> Outcome {
     world.send(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes })
@@ -31,8 +32,8 @@ fn protected_node_rejects_undeploy_rebuild_and_delete() {
     update(&mut world, protect()).unwrap();
     let delete = CommandBody::DeleteNode { node: node_id(), expected_version: None };
     for outcome in [
-        world.verb(ProvisionVerb::Undeploy),
-        world.verb(ProvisionVerb::Rebuild(None)),
+        world.verb(Action::Undeploy),
+        world.verb(Action::Rebuild(DeployOrder::repeat())),
         world.send(delete),
     ] {
         let refused = outcome.unwrap_err();
@@ -41,7 +42,7 @@ fn protected_node_rejects_undeploy_rebuild_and_delete() {
     }
     update(&mut world, vec![FieldChange::Protected(false)]).unwrap();
     assert_eq!(world.node().spec.protected, None);
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
 }
 
 #[test]
@@ -52,17 +53,17 @@ fn retired_node_is_not_offered_again() {
 
     let mut world = World::active(deployment());
     update(&mut world, retire()).unwrap();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Manageable);
-    let refused = world.verb(ProvisionVerb::Provide).unwrap_err();
+    let refused = world.verb(Action::Provide).unwrap_err();
     assert!(refused.to_string().contains("is retired (old)"), "{refused}");
 
     // The same holds with automated cleaning disabled.
     let mut world = World::active(deployment());
     update(&mut world, retire()).unwrap();
     update(&mut world, vec![FieldChange::AutomatedClean(Some(false))]).unwrap();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Manageable);
 }
@@ -84,11 +85,11 @@ fn driver_info_update_is_refused_while_busy_except_in_inspect_wait() {
     let address =
         |to: &str| vec![FieldChange::DriverInfoKey("address".to_owned(), Some(to.into()))];
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     let refused = update(&mut world, address("a")).unwrap_err();
     assert!(matches!(refused, ErrorKind::Busy { .. }), "{refused}");
     world.settle();
-    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.verb(Action::Inspect).unwrap();
     world.begin(Step::PrepareInspection);
     assert_eq!(world.node().provision.state, ProvisionState::InspectWait);
     update(&mut world, address("b")).unwrap();
@@ -135,7 +136,14 @@ fn parent_must_exist_form_no_cycle_and_outlive_its_children() {
     let parent_node = Some(node_id());
     let spec = NodeSpec { driver: "fake".to_owned(), parent_node, ..NodeSpec::default() };
     let (name, ports, spec) = (None, Vec::new(), Box::new(spec));
-    world.expect(CommandBody::CreateNode { node: child, name, spec, ports });
+    world.expect(CommandBody::CreateNode {
+        node: child,
+        name,
+        spec,
+        ports,
+        has_system: false,
+        has_automatic_lessee: false,
+    });
     let children: Vec<_> = world.state.children_of(node_id()).map(|node| node.id).collect();
     assert_eq!(children, [child]);
     assert_eq!(refused_field(update(&mut world, parent_of(child))), "spec.parent_node");

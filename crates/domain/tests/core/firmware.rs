@@ -1,15 +1,16 @@
 //! Firmware: steps that the BMC performs, the results that are recorded, and one-time boot devices.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     BootOnce, FieldChange, PowerState, PowerTarget, ProvisionState, RequestedStep, Step, StepReport,
 };
 use bessemer_domain::model::observation::{Observation, updated_note};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
 
 use crate::world::{Outcome, World, firmware, node_id, requested};
+use bessemer_domain::model::order::Order;
 
 fn factory_reset() -> Step {
     Step::asked_for(requested("bios.factory_reset", 50))
@@ -18,9 +19,9 @@ fn factory_reset() -> Step {
 #[test]
 fn bmc_step_needs_no_agent_and_its_result_is_stored_once() {
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Clean(vec![factory_reset()])).unwrap();
+    world.verb(Action::Clean(vec![factory_reset()])).unwrap();
     let plan = world.node().plan.clone().unwrap();
     assert_eq!(plan.steps.len(), 1);
     assert_eq!(plan.steps[0].step.to_string(), "bios.factory_reset");
@@ -53,9 +54,9 @@ fn updating() -> World {
     let args = args.as_object().unwrap().clone();
     let update = Step::asked_for(RequestedStep { args, ..requested("firmware.update", 50) });
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Clean(vec![update.clone(), Step::EraseDevices])).unwrap();
+    world.verb(Action::Clean(vec![update.clone(), Step::EraseDevices])).unwrap();
     world.begin(update);
     world
 }
@@ -63,14 +64,14 @@ fn updating() -> World {
 #[test]
 fn firmware_update_keeps_power_on_after_abort_or_timeout() {
     let mut aborted = updating();
-    let refused = aborted.verb(ProvisionVerb::Abort).unwrap_err().to_string();
+    let refused = aborted.verb(Action::Abort).unwrap_err().to_string();
     assert_eq!(
         refused,
         "node n1 is busy: firmware.update writes its firmware; `abort` must wait for its end"
     );
     let reason = Some("its conductors are gone".to_owned());
     aborted.expect(CommandBody::SetMaintenance { node: node_id(), expected_version: None, reason });
-    aborted.verb(ProvisionVerb::Abort).unwrap();
+    aborted.verb(Action::Abort).unwrap();
 
     let mut timed_out = updating();
     let (reason, message) = ("TIMED_OUT".to_owned(), "gave up".to_owned());
@@ -86,12 +87,12 @@ fn firmware_update_keeps_power_on_after_abort_or_timeout() {
 #[test]
 fn step_arguments_are_validated_before_the_plan_starts() {
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
     let args = json!({"settings": [{"name": "AdminPassword", "value": "x"}]});
     let args = args.as_object().unwrap().clone();
     let step = RequestedStep { args, ..requested("bios.apply_configuration", 50) };
-    let refused = world.verb(ProvisionVerb::Clean(vec![Step::asked_for(step)])).unwrap_err();
+    let refused = world.verb(Action::Clean(vec![Step::asked_for(step)])).unwrap_err();
     let refused = refused.to_string();
     assert!(
         refused.starts_with("plugin_steps[0].args.settings[0].name `AdminPassword`"),
@@ -100,13 +101,10 @@ fn step_arguments_are_validated_before_the_plan_starts() {
 }
 
 fn power(world: &mut World, target: PowerTarget, device: impl Into<Option<BootOnce>>) -> Outcome {
-    world.send(CommandBody::SetPower {
-        node: node_id(),
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: device.into(),
-    })
+    world.send(CommandBody::from(Order::new(
+        node_id(),
+        Action::Power { target, limit_seconds: None, boot_device: device.into() },
+    )))
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The deploy interfaces, steps and sources that a project may use.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{DeploymentSpec, FieldChange, RequestedStep, Step};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::model::site::settings::definition;
 use bessemer_domain::model::template::TemplateKind;
@@ -11,6 +11,8 @@ use serde_json::json;
 
 use crate::templates::{create, spec};
 use crate::world::{Outcome, World, anaconda, bootc, deployment, ramdisk, requested};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 fn grant(world: &mut World, key: &str, value: &str) -> Outcome {
     let values = [(format!("projects.{key}"), Some(value.to_owned()))].into();
@@ -29,8 +31,8 @@ fn separate_tenants(world: &mut World) {
     world.update(FieldChange::Interface("network".to_owned(), interface)).unwrap();
 }
 
-fn order(world: &World, verb: ProvisionVerb) -> CommandBody {
-    CommandBody::Provision { node: world.subject, expected_version: None, verb }
+fn order(world: &World, verb: Action) -> CommandBody {
+    CommandBody::from(Order::new(world.subject, verb))
 }
 
 fn check(world: &World, project: Option<&str>, body: &CommandBody) -> Result<(), String> {
@@ -49,7 +51,7 @@ fn interface_that_runs_the_callers_code_needs_a_grant_where_tenants_are_separate
     {
         let name = spec.deploy_interface.as_str();
         let mut world = leased();
-        let body = order(&world, ProvisionVerb::Deploy(Box::new(spec)));
+        let body = order(&world, Action::Deploy(spec.into()));
         check(&world, Some("red"), &body).unwrap();
         separate_tenants(&mut world);
         check(&world, None, &body).unwrap();
@@ -72,10 +74,10 @@ fn step_that_outlives_a_cleaning_needs_a_grant_in_every_kind_of_order() {
     {
         let spec = DeploymentSpec { deploy_steps: vec![step.clone()], ..deployment() };
         for verb in [
-            ProvisionVerb::Clean(vec![Step::asked_for(step.clone())]),
-            ProvisionVerb::Service(vec![step.clone()]),
-            ProvisionVerb::Adopt(Box::new(spec.clone())),
-            ProvisionVerb::Deploy(Box::new(spec)),
+            Action::Clean(vec![Step::asked_for(step.clone())]),
+            Action::Service(vec![step.clone()]),
+            Action::Adopt(spec.clone().into()),
+            Action::Deploy(spec.into()),
         ] {
             let mut world = leased();
             let body = order(&world, verb);
@@ -95,7 +97,7 @@ fn template_grants_its_step_only_with_the_same_arguments() {
     let mut world = leased();
     let steps = vec![update_from("http://site/1")];
     create(&mut world, 1, spec(TemplateKind::DeployTemplate, "CUSTOM_BIOS", steps)).unwrap();
-    let service = |url| order(&world, ProvisionVerb::Service(vec![update_from(url)]));
+    let service = |url| order(&world, Action::Service(vec![update_from(url)]));
     check(&world, Some("red"), &service("http://site/1")).unwrap();
     check(&world, Some("red"), &service("http://red/1")).unwrap_err();
 }
@@ -124,7 +126,7 @@ fn only_a_deploy_ramdisk_that_the_owner_has_chosen_ends_with_the_ownership() {
         let key = "deploy_iso".to_owned();
         let changes = vec![FieldChange::DriverInfoKey(key.clone(), Some("http://site/a".into()))];
         let body = CommandBody::UpdateNode { node: world.subject, expected_version: None, changes };
-        world.expect(body.for_project(project));
+        world.send_as(project, body).unwrap();
         assert_eq!(world.state.warnings(world.subject).is_empty(), is_kept);
         world.update(FieldChange::Owner("blue".to_owned())).unwrap();
         assert_eq!(world.node().spec.driver_info.contains_key(&key), is_kept);
@@ -151,14 +153,20 @@ fn malformed_grant_is_refused_by_name() {
 #[test]
 fn sources_keep_their_project_until_an_operator_names_others() {
     let mut world = leased();
-    let body = order(&world, ProvisionVerb::Deploy(Box::new(deployment())));
-    world.expect(body.for_project(Some("red")));
+    let body = order(&world, Action::Deploy(deployment().into()));
+    world.send_as(Some("red"), body).unwrap();
     let mut other = deployment();
     other.image.as_mut().unwrap().source = "http://images/other.qcow2".to_owned();
     for (spec, expected) in [(None, Some("red")), (Some(Box::new(other)), None)] {
         assert_eq!(world.state.project_of_sources(world.node()), Some("red"));
         world.settle();
-        world.verb(ProvisionVerb::Rebuild(spec)).unwrap();
+        world
+            .verb(Action::Rebuild(
+                spec.map_or_else(bessemer_domain::model::order::DeployOrder::repeat, |it| {
+                    (*it).into()
+                }),
+            ))
+            .unwrap();
         assert_eq!(world.state.project_of_sources(world.node()), expected);
     }
 }
@@ -168,8 +176,8 @@ fn projects_rebuild_leaves_an_operators_sources_to_the_operator() {
     let mut world = World::active(deployment());
     world.update(FieldChange::Owner("red".to_owned())).unwrap();
     for project in [Some("red"), None] {
-        let body = order(&world, ProvisionVerb::Rebuild(None));
-        world.expect(body.for_project(project));
+        let body = order(&world, Action::Rebuild(DeployOrder::repeat()));
+        world.send_as(project, body).unwrap();
         assert_eq!(world.state.project_of_sources(world.node()), project);
         world.settle();
     }
@@ -180,9 +188,9 @@ fn rebuild_of_an_upload_is_refused_at_once_without_a_grant() {
     let mut world = leased();
     let mut spec = deployment();
     spec.image.as_mut().unwrap().source = "file:///bessemer-uploads/1/a.raw".to_owned();
-    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    world.verb(Action::Deploy(spec.into())).unwrap();
     world.settle();
-    let rebuild = order(&world, ProvisionVerb::Rebuild(None));
+    let rebuild = order(&world, Action::Rebuild(DeployOrder::repeat()));
     assert!(check(&world, Some("red"), &rebuild).unwrap_err().contains("projects.sources"));
     grant(&mut world, "sources", "red:file:///bessemer-uploads/1").unwrap();
     assert_eq!(check(&world, Some("red"), &rebuild), Ok(()));

@@ -1,19 +1,22 @@
 //! Changes of lessee, and allocations by a project.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::tenancy::Inherited;
 use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::ids::AllocationId;
 use bessemer_domain::model::node::{
     ConfigDrive, DeployInterface, DeploymentSpec, FieldChange, Step, StepReport,
 };
-use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::Part;
 use bessemer_domain::queries::access::View;
 use bessemer_domain::{CommandBody, Subject};
 use uuid::Uuid;
 
 use crate::standby::deploy;
+use crate::world::with;
 use crate::world::{World, deployment};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 fn lease(world: &mut World, project: &str) {
     world.update(FieldChange::Lessee(project.to_owned())).unwrap();
@@ -43,13 +46,11 @@ fn allocation_by_blue(number: u128) -> CommandBody {
         owner: "blue".to_owned(),
         ..Default::default()
     };
-    let terms = Terms { own_nodes_only: true, ..Terms::default() };
-    let body = CommandBody::CreateAllocation { allocation, spec: Box::new(spec), node: None };
-    body.with_terms(terms)
+    CommandBody::CreateAllocation { allocation, spec: Box::new(spec), node: None }
 }
 
 pub(crate) fn allocate(world: &mut World, number: u128) -> bool {
-    world.expect(allocation_by_blue(number));
+    world.send_as(Some("blue"), allocation_by_blue(number)).unwrap();
     world.node().allocation == Some(AllocationId::new(Uuid::from_u128(number)))
 }
 
@@ -87,10 +88,10 @@ fn operator_rebuild_stays_hidden_from_lessee_until_undeploy() {
     let mut world = deploying_for("");
     world.settle();
     lease(&mut world, "blue");
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world.settle();
     assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromOwner));
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     assert!(!shows_the_image(&world));
     deploy(&mut world, deployment());
@@ -117,11 +118,9 @@ fn rebuild_belongs_to_new_lessee_only_if_config_drive_is_reset() {
         world.settle();
         lease(&mut world, "blue");
 
-        let verb = ProvisionVerb::Rebuild(Some(Box::new(with_key("blue", None))));
-        let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-        let mut terms = Terms::default();
-        terms.reset.extend(resets.then_some(Part::ConfigDrive));
-        world.expect(body.with_terms(terms));
+        let verb = Action::Rebuild(with_key("blue", None).into());
+        let body = CommandBody::from(Order::new(world.subject, verb));
+        world.expect(with(body, |it| it.reset.0.extend(resets.then_some(Part::ConfigDrive))));
         world.settle();
         assert_eq!(world.state.inherited(world.node()).is_none(), resets);
     }
@@ -131,15 +130,15 @@ fn rebuild_belongs_to_new_lessee_only_if_config_drive_is_reset() {
 fn disks_belong_to_previous_lessee_until_cleaning_succeeds() {
     let mut world = deploying_for("red");
     world.settle();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.begin(Step::PrepareCleaning);
-    world.verb(ProvisionVerb::Abort).unwrap();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Abort).unwrap();
+    world.verb(Action::Manage).unwrap();
     assert!(!world.state.awaits_cleaning_for_lessee(world.node()));
     lease(&mut world, "blue");
     assert!(world.state.awaits_cleaning_for_lessee(world.node()));
 
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     world.settle();
     assert!(!world.state.awaits_cleaning_for_lessee(world.node()));
 }
@@ -232,11 +231,9 @@ fn fail_at(world: &mut World, step: Step) {
 
 fn rebuild_with_new_drive(world: &mut World) {
     world.keep_disks();
-    let verb = ProvisionVerb::Rebuild(Some(Box::new(with_key("red", None))));
-    let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-    let mut terms = Terms::default();
-    terms.reset.insert(Part::ConfigDrive);
-    world.expect(body.with_terms(terms));
+    let verb = Action::Rebuild(with_key("red", None).into());
+    let body = CommandBody::from(Order::new(world.subject, verb));
+    world.expect(with(body, |it| it.reset = [Part::ConfigDrive].into()));
     world.update(FieldChange::AutomatedClean(None)).unwrap();
 }
 
@@ -249,12 +246,11 @@ fn assert_nothing_is_left(world: &World) {
 #[test]
 fn failed_provide_and_deploy_leaves_nothing_for_the_next_lessee() {
     let mut world = prepared_by_blue();
-    world.verb(ProvisionVerb::Manage).unwrap();
-    world.expect(CommandBody::ProvideAndDeploy {
-        node: world.subject,
-        expected_version: None,
-        spec: Box::new(deployment()),
-    });
+    world.verb(Action::Manage).unwrap();
+    world.expect(CommandBody::from(Order::new(
+        world.subject,
+        Action::ProvideAndDeploy(deployment().into()),
+    )));
     lease(&mut world, "red");
     fail_at(&mut world, Step::PrepareImage);
     assert_nothing_is_left(&world);
@@ -289,7 +285,7 @@ fn retry_that_inherits_the_old_config_drive_stays_with_its_user() {
     lease(&mut world, "red");
     rebuild_with_new_drive(&mut world);
     fail_at(&mut world, Step::PrepareImage);
-    world.verb(ProvisionVerb::Rebuild(Some(Box::new(with_key("blue", None))))).unwrap();
+    world.verb(Action::Rebuild(with_key("blue", None).into())).unwrap();
     world.settle();
     assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromLessee));
 }
@@ -302,7 +298,7 @@ fn image_update_without_a_config_drive_stays_with_its_user() {
     world.settle();
     lease(&mut world, "");
     spec.image.as_mut().unwrap().source = "http://images/newer.qcow2".to_owned();
-    world.verb(ProvisionVerb::Rebuild(Some(Box::new(spec)))).unwrap();
+    world.verb(Action::Rebuild(spec.into())).unwrap();
     world.settle();
     lease(&mut world, "red");
     assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromLessee));
@@ -314,7 +310,7 @@ fn first_owner_does_not_see_the_time_of_an_earlier_lessee() {
         let mut world = deploying_for(lessee);
         let deployed = world.state.tip().revision;
         world.settle();
-        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.verb(Action::Undeploy).unwrap();
         world.settle();
         lease(&mut world, "");
         world.update(FieldChange::Owner("green".to_owned())).unwrap();
@@ -332,7 +328,7 @@ fn time_with_an_earlier_owners_system_stays_hidden_after_the_undeploy() {
     world.update(FieldChange::Owner("green".to_owned())).unwrap();
     world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
     let edited = world.state.tip().revision;
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     let view = View::new(Some("green"), &world.state, world.node());
     assert!(view.is_partial_at(edited));
@@ -344,7 +340,7 @@ fn allocation_of_an_unowned_node_ends_when_another_project_gets_it() {
     for (owner, is_kept) in [("blue", true), ("red", false)] {
         let mut world = World::available();
         world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
-        world.expect(allocation_by_blue(1).order().clone());
+        world.expect(allocation_by_blue(1));
         assert!(world.node().allocation.is_some());
         world.update(FieldChange::Owner(owner.to_owned())).unwrap();
         assert_eq!(world.node().allocation.is_some(), is_kept, "{owner}");
@@ -356,12 +352,12 @@ fn aborted_cleaning_of_a_noop_node_is_repeated() {
     let mut world = deploying_for("red");
     world.settle();
     world.update(FieldChange::DeployInterface(Some(DeployInterface::Noop))).unwrap();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.begin(Step::PrepareCleaning);
-    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(Action::Abort).unwrap();
     for is_cleaned in [true, false] {
-        world.verb(ProvisionVerb::Manage).unwrap();
-        world.verb(ProvisionVerb::Provide).unwrap();
+        world.verb(Action::Manage).unwrap();
+        world.verb(Action::Provide).unwrap();
         assert_eq!(world.node().current_step().is_some(), is_cleaned);
         world.settle();
     }
@@ -385,7 +381,7 @@ fn renewed_lease_keeps_the_config_drive_through_a_live_system() {
     world.settle();
     lease(&mut world, "");
     lease(&mut world, "blue");
-    world.verb(ProvisionVerb::Rebuild(Some(Box::new(crate::world::ramdisk())))).unwrap();
+    world.verb(Action::Rebuild(crate::world::ramdisk().into())).unwrap();
     world.settle();
     let basis = world.state.rebuild_basis(world.node(), true).unwrap();
     assert_eq!(basis.spec.config_drive, with_key("blue", None).config_drive);
@@ -395,7 +391,7 @@ fn renewed_lease_keeps_the_config_drive_through_a_live_system() {
 fn unfinished_cleaning_of_a_node_without_a_project_closes_it_to_a_lessee() {
     let mut world = deploying_for("");
     world.settle();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     fail_at(&mut world, Step::PrepareCleaning);
     lease(&mut world, "blue");
     assert!(world.state.awaits_cleaning_for_lessee(world.node()));
@@ -422,7 +418,7 @@ fn retry_after_another_change_of_lessee_stays_with_the_user_of_its_config_drive(
     rebuild_with_new_drive(&mut world);
     fail_at(&mut world, Step::PrepareImage);
     lease(&mut world, "green");
-    world.verb(ProvisionVerb::Rebuild(Some(Box::new(with_key("blue", None))))).unwrap();
+    world.verb(Action::Rebuild(with_key("blue", None).into())).unwrap();
     world.settle();
     assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromLessee));
 }
@@ -430,16 +426,16 @@ fn retry_after_another_change_of_lessee_stays_with_the_user_of_its_config_drive(
 #[test]
 fn only_provide_completes_an_unfinished_cleaning() {
     for (verb, is_closed) in [
-        (ProvisionVerb::Inspect, true),
-        (ProvisionVerb::Clean(vec![Step::EraseDevicesMetadata]), true),
-        (ProvisionVerb::Provide, false),
+        (Action::Inspect, true),
+        (Action::Clean(vec![Step::EraseDevicesMetadata]), true),
+        (Action::Provide, false),
     ] {
         let mut world = deploying_for("");
         world.settle();
-        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.verb(Action::Undeploy).unwrap();
         world.begin(Step::PrepareCleaning);
-        world.verb(ProvisionVerb::Abort).unwrap();
-        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(Action::Abort).unwrap();
+        world.verb(Action::Manage).unwrap();
         world.verb(verb).unwrap();
         world.settle();
         lease(&mut world, "blue");
@@ -471,11 +467,11 @@ fn request_of_an_incomplete_handover_ends_with_its_lease() {
 fn lessee_waits_for_a_cleaning_that_was_ordered_before_its_lease() {
     let mut undeploying = deploying_for("");
     undeploying.settle();
-    undeploying.verb(ProvisionVerb::Undeploy).unwrap();
+    undeploying.verb(Action::Undeploy).unwrap();
     let mut owned = World::available();
     owned.update(FieldChange::Owner("site".to_owned())).unwrap();
-    owned.verb(ProvisionVerb::Manage).unwrap();
-    owned.verb(ProvisionVerb::Provide).unwrap();
+    owned.verb(Action::Manage).unwrap();
+    owned.verb(Action::Provide).unwrap();
     for mut world in [undeploying, owned] {
         lease(&mut world, "blue");
         world.begin(Step::PrepareCleaning);
@@ -557,10 +553,10 @@ fn rebuild_for_a_lessee_removes_the_operators_config_drive() {
 fn failed_adoption_leaves_a_cleaning_unfinished() {
     let mut world = deploying_for("");
     world.settle();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.begin(Step::PrepareCleaning);
-    let adopt = ProvisionVerb::Adopt(Box::new(deployment()));
-    let leave = [ProvisionVerb::Abort, ProvisionVerb::Manage];
+    let adopt = Action::Adopt(deployment().into());
+    let leave = [Action::Abort, Action::Manage];
     for verb in [&leave[..], &[adopt], &leave].concat() {
         world.verb(verb).unwrap();
     }

@@ -7,6 +7,7 @@ use bessemer_domain::model::rollout::RolloutSpec;
 
 use crate::rollouts;
 use crate::world::{World, deployment, resolved};
+use bessemer_domain::model::rollout::RolloutWork;
 
 fn pending(id: &str) -> ResolvedImage {
     ResolvedImage { id: id.repeat(32), raw_hash_value: String::new(), ..resolved(1 << 30) }
@@ -29,7 +30,8 @@ fn record(world: &mut World, id: &str, algorithm: &str, digest: &str) {
 /// A rollout of two nodes, of which the first is active without a digest.
 fn rollout() -> (World, Vec<NodeId>) {
     let (mut world, nodes) = rollouts::fleet(2);
-    let spec = RolloutSpec { deployment: deployment(), ..rollouts::spec(1, 1, 0) };
+    let spec =
+        RolloutSpec { work: RolloutWork::Deploy(deployment().into()), ..rollouts::spec(1, 1, 0) };
     rollouts::create(&mut world, 1, &spec, &nodes).unwrap();
     prepare(&mut world, nodes[0], pending("11"));
     world.settle();

@@ -1,7 +1,6 @@
 //! Inspection rules and hooks: the findings they derive from an inventory, and how those are
 //! applied to the node.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{NodeName, PortId};
 use bessemer_domain::model::inspection::{
     Action, ActionOperation, Condition, Hook, InspectionRuleSpec, Multiple, Operator, findings,
@@ -10,6 +9,7 @@ use bessemer_domain::model::node::{
     FieldChange, Inspected, Inventory, NetworkInterface, ProvisionState, Step, StepReport,
     StepResult,
 };
+use bessemer_domain::model::order::Action as NodeAction;
 use bessemer_domain::{Event, Invalid};
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -134,7 +134,7 @@ fn rule_validation_names_the_invalid_field() {
 fn inspection_updates_node_and_creates_ports_for_unused_addresses() {
     let mut world = World::new();
     let inspect = |world: &mut World| {
-        world.verb(ProvisionVerb::Inspect).unwrap();
+        world.verb(NodeAction::Inspect).unwrap();
         world.begin(Step::PrepareInspection);
         let address = "52:54:00:00:00:01".parse().unwrap();
         let port = |number| (PortId::new(Uuid::from_u128(number)), address);
@@ -153,7 +153,7 @@ fn inspection_updates_node_and_creates_ports_for_unused_addresses() {
         assert_eq!(world.node().inventory.as_deref(), Some(&found()));
         assert_eq!(world.state.ports().of(world.node().id).count(), 1);
     };
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(NodeAction::Manage).unwrap();
     world.settle();
     inspect(&mut world);
     inspect(&mut world);

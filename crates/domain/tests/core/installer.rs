@@ -1,8 +1,8 @@
 //! Installers: which reports are accepted, how duplicates are handled, and which disks an installer
 //! may use.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{InstallerStatus, ProvisionState, Step, StepReport};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, ErrorKind};
 
 use crate::world::{Outcome, World, anaconda, ipmi_node_id};
@@ -14,7 +14,7 @@ fn report_status(world: &mut World, token: &str, status: InstallerStatus) -> Out
 
 fn installing() -> World {
     let mut world = World::with_ipmi();
-    world.verb(ProvisionVerb::Deploy(Box::new(anaconda()))).unwrap();
+    world.verb(Action::Deploy(anaconda().into())).unwrap();
     world.begin(Step::RunInstaller);
     world
 }
@@ -57,7 +57,7 @@ fn installer_reports_require_kickstart_token_and_are_idempotent() {
 #[test]
 fn kickstart_failure_does_not_power_off() {
     let mut world = World::with_ipmi();
-    world.verb(ProvisionVerb::Deploy(Box::new(anaconda()))).unwrap();
+    world.verb(Action::Deploy(anaconda().into())).unwrap();
     world.begin(Step::PrepareKickstart);
     let (reason, message) = ("KICKSTART_INVALID".to_owned(), "line 2".to_owned());
     world.report(StepReport::Failed { reason, message });

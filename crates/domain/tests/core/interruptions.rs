@@ -3,15 +3,17 @@
 
 use std::time::Duration;
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Fault, FieldChange, PowerState, PowerTarget, ProvisionState,
     Step, StepReport, StepStatus,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{Command, CommandBody, Timestamp};
 
 use crate::world::{World, deployment, node_id};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 fn maintenance(world: &mut World, reason: Option<&str>) {
     let reason = reason.map(str::to_owned);
@@ -19,13 +21,7 @@ fn maintenance(world: &mut World, reason: Option<&str>) {
 }
 
 fn power(world: &mut World, target: PowerTarget) {
-    world.expect(CommandBody::SetPower {
-        node: node_id(),
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: None,
-    });
+    world.expect(CommandBody::from(Order::new(node_id(), Action::power(target))));
 }
 
 fn power_report(world: &World, requested_at: Option<Timestamp>, seen: PowerState) -> CommandBody {
@@ -39,14 +35,14 @@ fn abort_powers_off_only_a_touched_machine() {
         [(None, false), (Some(Step::PrepareImage), false), (Some(Step::Deploy), true)]
     {
         let mut world = World::active(deployment());
-        world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+        world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
         if let Some(step) = step.clone() {
             world.begin(step);
         }
         if is_touched {
             world.interrupt();
         }
-        world.verb(ProvisionVerb::Abort).unwrap();
+        world.verb(Action::Abort).unwrap();
         assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);
         let request = world.node().power.request.as_ref().map(|request| request.target);
         assert_eq!(request, is_touched.then_some(PowerTarget::Off), "aborted at {step:?}");
@@ -58,7 +54,7 @@ fn undeploy_cleans_after_node_is_switched_to_noop() {
     let mut world = World::active(deployment());
     let changes = vec![FieldChange::DeployInterface(Some(DeployInterface::Noop))];
     world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.begin(Step::EraseDevicesMetadata);
 }
 
@@ -66,31 +62,31 @@ fn undeploy_cleans_after_node_is_switched_to_noop() {
 fn undeploy_cleans_after_tenant_rebuilds_with_noop() {
     let mut world = World::active(deployment());
     let noop = DeploymentSpec { deploy_interface: DeployInterface::Noop, ..deployment() };
-    world.verb(ProvisionVerb::Rebuild(Some(Box::new(noop)))).unwrap();
+    world.verb(Action::Rebuild(noop.into())).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.begin(Step::EraseDevicesMetadata);
 }
 
 #[test]
 fn pending_power_off_survives_rebuild_and_abort() {
     let mut world = World::active(deployment());
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world.begin(Step::Deploy);
     world.interrupt();
     for _ in 0..2 {
-        world.verb(ProvisionVerb::Abort).unwrap();
+        world.verb(Action::Abort).unwrap();
         let request = world.node().power.request.as_ref().map(|request| request.target);
         assert_eq!(request, Some(PowerTarget::Off));
-        world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+        world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     }
 }
 
 #[test]
 fn stalled_undeploy_can_be_aborted() {
     let mut world = World::active(deployment());
-    world.verb(ProvisionVerb::Undeploy).unwrap();
-    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(Action::Undeploy).unwrap();
+    world.verb(Action::Abort).unwrap();
     assert_eq!(world.node().provision.state, ProvisionState::Error);
     maintenance(&mut world, Some("its conductors are gone"));
     world.expect(CommandBody::DeleteNode { node: node_id(), expected_version: None });
@@ -113,7 +109,7 @@ fn set_power_works_in_maintenance() {
 #[test]
 fn maintenance_extends_step_deadline() {
     let mut world = World::active(deployment());
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world.begin(Step::Deploy);
     let until = |world: &World| match world.node().current_step().unwrap().2.status {
         StepStatus::Running { until, .. } => until,
@@ -164,7 +160,7 @@ fn begin_power_marks_only_the_matching_nmi_as_begun() {
 #[test]
 fn last_error_keeps_original_cause_after_power_failure() {
     let mut world = World::active(deployment());
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world.begin(Step::Deploy);
     let (reason, message) = ("AGENT".to_owned(), "no agent called back".to_owned());
     world.report(StepReport::Failed { reason, message });
@@ -180,10 +176,10 @@ fn last_error_keeps_original_cause_after_power_failure() {
 #[test]
 fn power_fault_clears_when_next_plan_changes_power() {
     let mut world = World::active(deployment());
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world.begin(Step::Deploy);
-    world.verb(ProvisionVerb::Abort).unwrap();
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Abort).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     let (node, epoch) = (node_id(), world.node().epoch());
     let result = Err("the BMC is silent".to_owned());
     world.expect(CommandBody::ReportPower { node, epoch, requested_at: None, result });

@@ -36,7 +36,7 @@ fn node_that_is_nested_too_deep_can_be_changed_and_repaired() {
     let mut world = World::new();
     // Version 0.1.0 has stored such nodes.
     let mut stored = json!(world.state);
-    stored["nodes"][world.subject.to_string()]["spec"]["properties"] =
+    stored["records"][world.subject.to_string()]["node"]["spec"]["properties"] =
         json!({"a": nested(DEPTH_MAX + 10)});
     world.state = serde_json::from_str(&stored.to_string()).unwrap();
     world.set_property("b", json!(1));

@@ -1,6 +1,5 @@
 //! The start of a deployed system by kexec.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{CommandId, ConductorId};
 use bessemer_domain::model::kexec::KexecPhase::{self, Abandoned, Loaded, Requested, Started};
 use bessemer_domain::model::node::{
@@ -8,14 +7,17 @@ use bessemer_domain::model::node::{
     Step, StepReport, StepResult,
 };
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::queries::kexec::{self, FirmwareBoot, Start};
 use bessemer_domain::queries::preview::{Preview, preview};
 use bessemer_domain::{Command, CommandBody, Timestamp};
 use serde_json::json;
 use uuid::Uuid;
 
+use crate::world::with;
 use crate::world::{Outcome, World, bootc, deployment, node_id, ramdisk, requested};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 fn with_drive(spec: DeploymentSpec) -> DeploymentSpec {
     DeploymentSpec { config_drive: Some(ConfigDrive::default()), ..spec }
@@ -33,13 +35,12 @@ fn served() -> World {
 }
 
 fn with_kexec(order: CommandBody) -> CommandBody {
-    let terms = Terms { kexec: true, ..Terms::default() };
-    order.with_terms(terms)
+    with(order, |it| it.options.kexec = true)
 }
 
 fn order(spec: DeploymentSpec) -> CommandBody {
-    let verb = ProvisionVerb::Deploy(Box::new(spec));
-    with_kexec(CommandBody::Provision { node: node_id(), expected_version: None, verb })
+    let verb = Action::Deploy(spec.into());
+    with_kexec(CommandBody::from(Order::new(node_id(), verb)))
 }
 
 fn previewed(world: &World, body: CommandBody) -> Preview {
@@ -95,7 +96,7 @@ fn record_ends_with_the_deployment() {
     let mut world = started_by_kexec();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     assert_eq!(world.state.kexec(node_id()), None);
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     assert_eq!(world.state.kexec(node_id()), None, "a rebuild does not inherit an order's option");
 }
 
@@ -142,13 +143,12 @@ fn call_after_the_timeout_is_refused_until_the_reboot() {
 #[test]
 fn request_outlasts_the_cleaning_before_a_deployment() {
     let mut world = served();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     let spec = Box::new(with_drive(deployment()));
-    world.expect(with_kexec(CommandBody::ProvideAndDeploy {
-        node: node_id(),
-        expected_version: None,
-        spec,
-    }));
+    world.expect(with_kexec(CommandBody::from(Order::new(
+        node_id(),
+        Action::ProvideAndDeploy((*spec).into()),
+    ))));
     world.begin(Step::TearDownAgent);
     assert_eq!(world.state.kexec(node_id()), Some(Requested));
 }
@@ -167,7 +167,7 @@ fn node_setting_counts_at_the_order() {
             None,
         )
     };
-    let deploy = || ProvisionVerb::Deploy(Box::new(with_drive(deployment())));
+    let deploy = || Action::Deploy(with_drive(deployment()).into());
     let mut world = served();
     set(&mut world);
     world.verb(deploy()).unwrap();

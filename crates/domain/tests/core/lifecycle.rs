@@ -3,19 +3,21 @@
 use std::collections::BTreeMap;
 
 use crate::world::{World, deployment, inventory, mirror, node_id, raw_over_http, resolved};
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{
     DeploymentSpec, FieldChange, PowerState, PowerTarget, ProvisionState, RaidConfig, Step,
     StepReport, StepResult,
 };
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{Command, CommandBody, ErrorKind, Event, State, Timestamp};
 use serde_json::json;
 use uuid::{Uuid, Variant};
 
 fn deploy(world: &mut World) {
-    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.verb(Action::Deploy(deployment().into())).unwrap();
 }
 
 #[test]
@@ -33,19 +35,19 @@ fn root_device_hints_of_deployment_override_those_of_node() {
         [(without_hints, hinted("size", "40")), (with_hints, hinted("serial", "B"))]
     {
         let mut world = machine(json!({"size": 40}));
-        world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+        world.verb(Action::Deploy(spec.into())).unwrap();
         assert_eq!(world.node().deployment.as_ref().unwrap().spec.root_device, expected);
         world.settle();
         // The node's root device hints change before the rebuild.
         let other = Some(json!({"size": 80}));
         let changes = vec![FieldChange::PropertiesKey("root_device".to_owned(), other)];
         world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
-        world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+        world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
         let again = &world.node().deployment.as_ref().unwrap().spec.root_device;
         let is_own = expected.contains_key("serial");
         assert_eq!(*again, if is_own { expected } else { hinted("size", "80") });
     }
-    let refused = machine(json!("sda")).verb(ProvisionVerb::Deploy(Box::new(deployment())));
+    let refused = machine(json!("sda")).verb(Action::Deploy(deployment().into()));
     assert!(refused.unwrap_err().to_string().contains("properties.root_device"));
 }
 
@@ -61,7 +63,7 @@ fn deploy_and_undeploy_return_to_available() {
     assert_eq!(held.image.unwrap().raw_size_bytes, 1 << 30);
     assert!(held.write.is_some());
 
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Available);
     assert_eq!(world.node().deployment, None);
@@ -79,7 +81,7 @@ fn deploy_steps_follow_ironics_order() {
         vendor_data: None,
         files: Vec::new(),
     });
-    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    world.verb(Action::Deploy(spec.into())).unwrap();
     let plan = world.node().plan.as_ref().unwrap();
     let steps: Vec<_> = plan.steps.iter().map(|planned| planned.step.to_string()).collect();
     assert_eq!(
@@ -127,7 +129,7 @@ fn failed_step_enters_failed_state_that_allows_rebuild() {
         Some(Effect::SetPower { target: PowerTarget::Off, .. })
     ));
     world.settle();
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     assert_eq!(world.node().last_error, None);
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
@@ -146,7 +148,7 @@ fn failed_image_preparation_does_not_touch_the_machine() {
 /// A `manageable` node: verified, but not offered.
 fn manageable() -> World {
     let mut world = World::available();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     assert_eq!(world.node().provision.state, ProvisionState::Manageable);
     world
 }
@@ -154,7 +156,7 @@ fn manageable() -> World {
 #[test]
 fn inspection_records_inventory_and_returns_to_manageable() {
     let mut world = manageable();
-    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.verb(Action::Inspect).unwrap();
     assert_eq!(world.node().provision.target, Some(ProvisionState::Manageable));
     world.begin(Step::PrepareInspection);
     assert_eq!(world.node().provision.state, ProvisionState::InspectWait);
@@ -164,22 +166,22 @@ fn inspection_records_inventory_and_returns_to_manageable() {
     assert_eq!(world.node().inventory.as_deref(), Some(&inventory(7 << 30)));
     assert_eq!(world.node().power.state, Some(PowerState::Off));
 
-    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.verb(Action::Inspect).unwrap();
     world.begin(Step::PrepareInspection);
-    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(Action::Abort).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::InspectFailed);
     assert_eq!(world.node().power.state, Some(PowerState::Off));
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     assert_eq!(world.node().provision.state, ProvisionState::Manageable);
 }
 
 #[test]
 fn manual_cleaning_runs_its_steps_and_returns_to_manageable() {
     let mut world = manageable();
-    assert!(world.verb(ProvisionVerb::Clean(Vec::new())).is_err());
+    assert!(world.verb(Action::Clean(Vec::new())).is_err());
     let steps = vec![Step::EraseDevices, Step::EraseDevicesMetadata];
-    world.verb(ProvisionVerb::Clean(steps)).unwrap();
+    world.verb(Action::Clean(steps)).unwrap();
     assert_eq!(world.node().provision.target, Some(ProvisionState::Manageable));
     let planned: Vec<Step> =
         world.node().plan.as_ref().unwrap().steps.iter().map(|it| it.step.clone()).collect();
@@ -214,12 +216,12 @@ fn automated_cleaning_erases_disks_if_node_sets_erase_devices() {
         let mut world = manageable();
         let changes = vec![FieldChange::EraseDevices(is_wanted)];
         world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
-        world.verb(ProvisionVerb::Provide).unwrap();
+        world.verb(Action::Provide).unwrap();
         assert_eq!(planned(&world), expected);
         world.settle();
         deploy(&mut world);
         world.settle();
-        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.verb(Action::Undeploy).unwrap();
         world.begin(Step::EraseDevicesMetadata);
         assert_eq!(planned(&world), expected);
         world.settle();
@@ -230,7 +232,7 @@ fn automated_cleaning_erases_disks_if_node_sets_erase_devices() {
 #[test]
 fn raid_arrays_are_created_on_request_and_recorded_until_deleted() {
     let mut world = manageable();
-    let refused = world.verb(ProvisionVerb::Clean(vec![Step::CreateRaid])).unwrap_err();
+    let refused = world.verb(Action::Clean(vec![Step::CreateRaid])).unwrap_err();
     assert!(refused.to_string().contains("target_raid_config"), "{refused}");
     let config = json!({"logical_disks": [{"size_gb": "MAX", "raid_level": "1"}]});
     let config = RaidConfig::read(config.as_object().unwrap().clone()).unwrap();
@@ -238,7 +240,7 @@ fn raid_arrays_are_created_on_request_and_recorded_until_deleted() {
     world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
 
     let steps = vec![Step::CreateRaid, Step::EraseDevicesMetadata, Step::DeleteRaid];
-    world.verb(ProvisionVerb::Clean(steps)).unwrap();
+    world.verb(Action::Clean(steps)).unwrap();
     let planned: Vec<_> =
         world.node().plan.as_ref().unwrap().steps.iter().map(|it| it.step.to_string()).collect();
     let expected = [
@@ -251,13 +253,13 @@ fn raid_arrays_are_created_on_request_and_recorded_until_deleted() {
     assert_eq!(planned, expected);
     world.settle();
     assert_eq!(world.node().raid, [mirror()]);
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     world.settle();
     assert_eq!(world.node().raid, [mirror()], "automated cleaning keeps the arrays");
-    world.verb(ProvisionVerb::Manage).unwrap();
-    let refused = world.verb(ProvisionVerb::Clean(vec![Step::CreateRaid])).unwrap_err();
+    world.verb(Action::Manage).unwrap();
+    let refused = world.verb(Action::Clean(vec![Step::CreateRaid])).unwrap_err();
     assert!(refused.to_string().contains("/dev/md0 already"), "{refused}");
-    world.verb(ProvisionVerb::Clean(vec![Step::DeleteRaid])).unwrap();
+    world.verb(Action::Clean(vec![Step::DeleteRaid])).unwrap();
     world.settle();
     assert_eq!(world.node().raid, []);
 }
@@ -265,7 +267,7 @@ fn raid_arrays_are_created_on_request_and_recorded_until_deleted() {
 #[test]
 fn adoption_activates_node_without_writing() {
     let mut world = manageable();
-    world.verb(ProvisionVerb::Adopt(Box::new(deployment()))).unwrap();
+    world.verb(Action::Adopt(deployment().into())).unwrap();
     assert_eq!(world.node().provision.state, ProvisionState::Adopting);
     world.settle();
     let node = world.node();
@@ -274,11 +276,11 @@ fn adoption_activates_node_without_writing() {
     assert!(node.deployment.as_ref().unwrap().write.is_none());
 
     let mut world = manageable();
-    world.verb(ProvisionVerb::Adopt(Box::new(deployment()))).unwrap();
+    world.verb(Action::Adopt(deployment().into())).unwrap();
     world.begin(Step::VerifyPower);
     world.report(StepReport::Failed { reason: "HARDWARE".into(), message: "no answer".into() });
     assert_eq!(world.node().provision.state, ProvisionState::AdoptFailed);
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     assert_eq!(world.node().provision.state, ProvisionState::Manageable);
     assert!(world.node().deployment.is_none());
 }
@@ -293,7 +295,7 @@ fn abort_stops_every_working_state() {
         deploy(&mut world);
         world.begin(step.clone());
         assert_eq!(world.node().provision.state, state);
-        world.verb(ProvisionVerb::Abort).unwrap();
+        world.verb(Action::Abort).unwrap();
         assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);
         assert_eq!(world.node().current_step(), None);
         let error = world.node().last_error.clone().unwrap();
@@ -309,7 +311,7 @@ fn maintenance_stops_work_and_forbids_deploying() {
     let reason = Some("fan 3".to_owned());
     let set = CommandBody::SetMaintenance { node: node_id(), expected_version: None, reason };
     world.expect(set.clone());
-    let refused = world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap_err();
+    let refused = world.verb(Action::Deploy(deployment().into())).unwrap_err();
     assert!(refused.to_string().contains("in maintenance (fan 3)"), "{refused}");
 
     world.expect(CommandBody::SetMaintenance {
@@ -381,7 +383,7 @@ fn undeploy_clears_instance_info() {
     deploy(&mut world);
     world.settle();
     assert_eq!(world.node().spec.instance_info.len(), 1, "kept until undeploy");
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     assert!(world.node().spec.instance_info.is_empty());
     assert_eq!(world.node().provision.state, ProvisionState::Available);
@@ -391,18 +393,13 @@ fn undeploy_clears_instance_info() {
 fn command_id_reused_for_another_request_is_rejected() {
     let mut world = World::new();
     let command = |fingerprint, target| Command {
+        project: None,
         id: CommandId::new(Uuid::from_u128(77)),
         fingerprint,
         first_sent_at: None,
         actor: "test".to_owned(),
         at: Timestamp::from_micros(1),
-        body: CommandBody::SetPower {
-            node: node_id(),
-            expected_version: None,
-            target,
-            limit_seconds: None,
-            boot_device: None,
-        },
+        body: CommandBody::from(Order::new(node_id(), Action::power(target))),
     };
     world.state.apply(&command(1, PowerTarget::On)).0.unwrap();
     let (outcome, events) = world.state.apply(&command(2, PowerTarget::Off));
@@ -414,19 +411,19 @@ fn command_id_reused_for_another_request_is_rejected() {
 fn rebuild_without_spec_keeps_prefix_of_manifest_deployment_id() {
     let mut world = World::available();
     let id = Uuid::from_u128(0x0123_4567_89ab_8def_8000_0000_0000_0001);
-    let verb = ProvisionVerb::Deploy(Box::new(deployment()));
+    let verb = Action::Deploy(deployment().into());
     let applied = Command::new(
         CommandId::new(id),
         "test",
         world.state.now(),
-        CommandBody::Provision { node: node_id(), expected_version: None, verb },
+        CommandBody::from(Order::new(node_id(), verb)),
     );
     world.state.apply(&applied).0.unwrap();
     world.settle();
     let held = |world: &World| world.node().deployment.as_ref().unwrap().id;
     assert_eq!(held(&world).as_uuid(), id);
 
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     let (again, command) = (held(&world).as_uuid(), world.commands.last().unwrap().id);
     assert_ne!(again, id, "a rebuild is a new deployment");
     assert_eq!(again.as_u64_pair().0, id.as_u64_pair().0);
@@ -434,7 +431,7 @@ fn rebuild_without_spec_keeps_prefix_of_manifest_deployment_id() {
     assert_eq!(world.node().plan.as_ref().unwrap().id, command);
 
     world.settle();
-    world.verb(ProvisionVerb::Rebuild(Some(Box::new(deployment())))).unwrap();
+    world.verb(Action::Rebuild(deployment().into())).unwrap();
     assert_eq!(held(&world), world.commands.last().unwrap().id, "a new spec gets a new id");
 }
 
@@ -452,6 +449,8 @@ fn create_rejects_id_of_deleted_node() {
                 ..Default::default()
             }),
             ports: Vec::new(),
+            has_system: false,
+            has_automatic_lessee: false,
         })
         .unwrap_err();
     assert!(refused.to_string().contains("deleted; ids are not reused"), "{refused}");
@@ -462,12 +461,12 @@ fn http_download_requires_a_source_the_agent_can_read() {
     let mut world = World::available();
     let mut local = raw_over_http();
     local.image.as_mut().unwrap().source = "file:///srv/disk.raw".to_owned();
-    let refused = world.verb(ProvisionVerb::Deploy(Box::new(local))).unwrap_err();
+    let refused = world.verb(Action::Deploy(local.into())).unwrap_err();
     assert!(
         refused.to_string().starts_with("deployment.image.source `file:///srv/disk.raw` cannot be"),
         "{refused}"
     );
-    world.verb(ProvisionVerb::Deploy(Box::new(raw_over_http()))).unwrap();
+    world.verb(Action::Deploy(raw_over_http().into())).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     assert!(!world.events().any(|event| matches!(
@@ -484,13 +483,13 @@ fn provide_without_cleaning_is_immediate() {
         expected_version: None,
         changes: vec![FieldChange::AutomatedClean(Some(false))],
     });
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     assert_eq!(world.node().provision.state, ProvisionState::Available);
     deploy(&mut world);
     world.settle();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Available);
 }

@@ -31,6 +31,8 @@ fn enroll(world: &mut World, name: &str, addresses: &[&str], uuid: &str, serial:
         name: Some(NodeName::try_new(name).unwrap()),
         spec: Box::new(NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() }),
         ports,
+        has_system: false,
+        has_automatic_lessee: false,
     });
     world.record(vec![MachineFact::Identity(SystemIdentity::new(uuid, [serial]))]);
 }
@@ -130,8 +132,8 @@ fn node_keeps_its_first_conflict_until_it_is_updated() {
 
 #[test]
 fn token_in_the_iso_is_required_unless_the_agent_comes_from_elsewhere() {
-    use bessemer_domain::machine::ProvisionVerb;
     use bessemer_domain::model::node::{BootInterface, FieldChange};
+    use bessemer_domain::model::order::Action;
 
     let mut world = World::new();
     world.register_for("c1", 1, &["fake", "redfish"]);
@@ -139,9 +141,16 @@ fn token_in_the_iso_is_required_unless_the_agent_comes_from_elsewhere() {
     let mut spec = Box::new(NodeSpec { driver: "redfish".to_owned(), ..NodeSpec::default() });
     spec.driver_info.insert("redfish_address".to_owned(), "https://bmc".into());
     let ports = vec![(PortId::new(Uuid::from_u128(0x101)), address.parse().unwrap())];
-    world.expect(CommandBody::CreateNode { node, name: None, spec, ports });
+    world.expect(CommandBody::CreateNode {
+        node,
+        name: None,
+        spec,
+        ports,
+        has_system: false,
+        has_automatic_lessee: false,
+    });
     world.subject = node;
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
     world.record(vec![
         MachineFact::BootToken("ab".repeat(32)),
@@ -150,7 +159,7 @@ fn token_in_the_iso_is_required_unless_the_agent_comes_from_elsewhere() {
     let mut elsewhere = world.clone();
     elsewhere.update(FieldChange::BootInterface(Some(BootInterface::Ipxe))).unwrap();
     for world in [&mut world, &mut elsewhere] {
-        world.verb(ProvisionVerb::Provide).unwrap();
+        world.verb(Action::Provide).unwrap();
     }
     let clone = machine(&[address], "", "");
     let refused = find(&world.state, &clone);

@@ -1,14 +1,15 @@
 //! Indicator and virtual media requests, mixed with power requests and plans. Requests run in
 //! order, and no user inherits another user's virtual media.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     BootOnce, IndicatorState, ManagementChange, ManagementRequest, PowerTarget,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{CommandBody, ErrorKind, Event};
 
 use crate::world::{Outcome, World, deployment, ipmi_node_id, ramdisk};
+use bessemer_domain::model::order::Order;
 
 const URL: &str = "http://images/data.iso";
 
@@ -21,7 +22,7 @@ const DETACH: ManagementChange = ManagementChange::VirtualMedia(None);
 pub(crate) const BLINK: ManagementChange = ManagementChange::Indicator(IndicatorState::Blinking);
 
 pub(crate) fn set_management(world: &mut World, change: ManagementChange) -> Outcome {
-    world.send(CommandBody::SetManagement { node: world.subject, expected_version: None, change })
+    world.send(CommandBody::from(Order::new(world.subject, Action::Management(change))))
 }
 
 pub(crate) fn report(world: &mut World, request: ManagementRequest, failure: Option<&str>) {
@@ -31,13 +32,10 @@ pub(crate) fn report(world: &mut World, request: ManagementRequest, failure: Opt
 }
 
 fn reboot(world: &mut World, boot_device: Option<BootOnce>) {
-    world.expect(CommandBody::SetPower {
-        node: world.subject,
-        expected_version: None,
-        target: PowerTarget::Reboot,
-        limit_seconds: None,
-        boot_device,
-    });
+    world.expect(CommandBody::from(Order::new(
+        world.subject,
+        Action::Power { target: PowerTarget::Reboot, limit_seconds: None, boot_device },
+    )));
 }
 
 /// Settles the node, and returns the operations performed, in order.
@@ -102,7 +100,7 @@ fn virtual_media_is_detached_before_plan_or_one_time_boot() {
         if is_attached {
             world.settle();
         }
-        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.verb(Action::Undeploy).unwrap();
         assert_eq!(settled(&mut world)[..2], ["detach virtual media", "plan"]);
         assert_eq!(world.node().management.virtual_media, None);
     }

@@ -1,7 +1,6 @@
 //! An order is bound to its machine, disks and content.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::disks::selected;
 use bessemer_domain::model::ids::{CommandId, ConductorId};
@@ -10,7 +9,8 @@ use bessemer_domain::model::node::{
     Step, StepReport, StepResult, SystemIdentity, differs,
 };
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::Part;
 use bessemer_domain::queries::lookup::{self, Evidence, Lookup};
 use bessemer_domain::queries::readiness;
 use serde_json::json;
@@ -18,7 +18,10 @@ use uuid::Uuid;
 
 use crate::previews::previewed_rebuild;
 use crate::standby::{bind, deploy, fail, provided};
+use crate::world::with;
 use crate::world::{Outcome, World, deployment, node_id};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 pub(crate) fn observe(world: &mut World, observation: Observation) {
     world.expect(CommandBody::Observe {
@@ -70,11 +73,9 @@ pub(crate) fn active() -> World {
     world
 }
 
-pub(crate) fn rebuild(spec: DeploymentSpec, change: impl FnOnce(&mut Terms)) -> CommandBody {
-    let mut terms = Terms::default();
-    change(&mut terms);
-    let verb = ProvisionVerb::Rebuild(Some(Box::new(spec)));
-    CommandBody::Provision { node: node_id(), expected_version: None, verb }.with_terms(terms)
+pub(crate) fn rebuild(spec: DeploymentSpec, change: impl FnOnce(&mut DeployOrder)) -> CommandBody {
+    let verb = Action::Rebuild(spec.into());
+    with(Order::new(node_id(), verb).into(), change)
 }
 
 pub(crate) fn scenario() -> World {
@@ -91,7 +92,7 @@ pub(crate) fn scenario() -> World {
     world.expect(previewed_rebuild(&world));
     observe(&mut world, Observation::SourceChecksum(deployment().image.unwrap().checksum.unwrap()));
     fail(&mut world);
-    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(Action::Abort).unwrap();
     world.expect(rebuild(deployment(), |_| ()));
     world
 }
@@ -162,9 +163,7 @@ fn rebuild_follows_root_disk_and_merges_config_drive() {
 #[test]
 fn reset_drops_the_disk_and_the_config_drive() {
     let mut world = active();
-    world.expect(rebuild(deployment(), |terms| {
-        terms.reset = [Part::RootDisk, Part::ConfigDrive].into()
-    }));
+    world.expect(rebuild(deployment(), |it| it.reset = [Part::RootDisk, Part::ConfigDrive].into()));
     assert_eq!(world.state.with_root_disk(world.node()).deployment.unwrap().spec, deployment());
 }
 
@@ -205,7 +204,7 @@ fn abort_returns_to_active_only_if_nothing_was_written() {
         world.expect(rebuild(deployment(), |_| ()));
         world.begin(step);
         fail(&mut world);
-        assert_eq!(world.verb(ProvisionVerb::Abort).is_ok(), returns);
+        assert_eq!(world.verb(Action::Abort).is_ok(), returns);
         world.settle();
         assert_eq!(world.node().provision.state == ProvisionState::Active, returns);
         assert_eq!(world.node().deployment == before, returns);
@@ -219,8 +218,8 @@ fn node_automated_clean_overrides_site_default() {
         let mut world = World::available();
         world.expect(CommandBody::SetAutomatedClean { enabled: false });
         world.update(FieldChange::AutomatedClean(own)).unwrap();
-        world.verb(ProvisionVerb::Manage).unwrap();
-        world.verb(ProvisionVerb::Provide).unwrap();
+        world.verb(Action::Manage).unwrap();
+        world.verb(Action::Provide).unwrap();
         assert_eq!(world.node().current_step().is_some(), cleans);
     }
 }

@@ -1,12 +1,12 @@
 //! Nodes whose machines another system controls.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::observe_only::KEY;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
 use bessemer_domain::model::node::{
     BootOnce, FieldChange, ManagementChange, PowerState, PowerTarget, ProvisionState, Step,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::site::SiteCommand;
 use serde_json::Value;
 use uuid::Uuid;
@@ -14,6 +14,8 @@ use uuid::Uuid;
 use crate::management::{attach, set_management};
 use crate::occupants::{release, restore};
 use crate::world::{Outcome, World, deployment, node_id};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 fn key(value: impl Into<Value>) -> FieldChange {
     FieldChange::DriverInfoKey(KEY.to_owned(), Some(value.into()))
@@ -30,13 +32,7 @@ fn observe_site(world: &mut World) -> Outcome {
 }
 
 fn power(world: &mut World, target: PowerTarget) -> Outcome {
-    world.send(CommandBody::SetPower {
-        node: node_id(),
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: None,
-    })
+    world.send(CommandBody::from(Order::new(node_id(), Action::power(target))))
 }
 
 #[track_caller]
@@ -49,9 +45,9 @@ fn assert_refused(outcome: Outcome, part: &str) {
 pub(crate) fn scenario() -> World {
     let mut world = observed(World::active(deployment()));
     observe_site(&mut world).unwrap();
-    assert_refused(world.verb(ProvisionVerb::Undeploy), "");
+    assert_refused(world.verb(Action::Undeploy), "");
     world.expect(CommandBody::ResetObservedNode { node: node_id(), expected_version: None });
-    for verb in [ProvisionVerb::Manage, ProvisionVerb::Adopt(Box::new(deployment()))] {
+    for verb in [Action::Manage, Action::Adopt(deployment().into())] {
         world.verb(verb).unwrap();
         world.settle();
     }
@@ -62,8 +58,8 @@ pub(crate) fn scenario() -> World {
 #[test]
 fn orders_are_refused_by_name_until_the_takeover() {
     let mut world = observed(World::active(deployment()));
-    let rescue = ProvisionVerb::Rescue { password_hash: "$6$a$b".to_owned() };
-    for verb in [ProvisionVerb::Undeploy, ProvisionVerb::Rebuild(None), rescue] {
+    let rescue = Action::Rescue { password_hash: "$6$a$b".to_owned() };
+    for verb in [Action::Undeploy, Action::Rebuild(DeployOrder::repeat()), rescue] {
         assert_refused(world.verb(verb), "--take-over");
     }
     for target in [PowerTarget::On, PowerTarget::Off, PowerTarget::SoftReboot, PowerTarget::Nmi] {
@@ -75,19 +71,19 @@ fn orders_are_refused_by_name_until_the_takeover() {
     assert_eq!(world.effect_of("c1", 1), None);
 
     world.update(key(false)).unwrap();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
 }
 
 #[test]
 fn verification_and_adoption_work_but_nothing_that_boots() {
     let mut world = observed(World::new());
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    let clean = ProvisionVerb::Clean(vec![Step::EraseDevices]);
-    for verb in [ProvisionVerb::Inspect, ProvisionVerb::Provide, clean] {
+    let clean = Action::Clean(vec![Step::EraseDevices]);
+    for verb in [Action::Inspect, Action::Provide, clean] {
         assert_refused(world.verb(verb), "");
     }
-    world.verb(ProvisionVerb::Adopt(Box::new(deployment()))).unwrap();
+    world.verb(Action::Adopt(deployment().into())).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
 }
@@ -132,7 +128,7 @@ fn former_lessees_medium_is_ejected_only_after_the_takeover() {
 
         world.update(key(false)).unwrap();
         assert!(world.node().management.virtual_media.is_some());
-        for verb in [ProvisionVerb::Manage, ProvisionVerb::Provide] {
+        for verb in [Action::Manage, Action::Provide] {
             world.verb(verb).unwrap();
             world.settle();
         }
@@ -144,9 +140,9 @@ fn former_lessees_medium_is_ejected_only_after_the_takeover() {
 fn node_key_overrides_the_site_setting() {
     let mut world = World::available();
     observe_site(&mut world).unwrap();
-    assert_refused(world.verb(ProvisionVerb::Deploy(Box::new(deployment()))), "");
+    assert_refused(world.verb(Action::Deploy(deployment().into())), "");
     world.update(key("False")).unwrap();
-    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.verb(Action::Deploy(deployment().into())).unwrap();
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! Deferred orders after a change of lessee, and after a restore.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::rollout;
 use bessemer_domain::model::ids::{NodeId, RestorationId};
 use bessemer_domain::model::node::{
     FieldChange, MachineFact, MachineModel, ProvisionState, Step, Verb,
 };
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::rollout::{RolloutSpec, Stage};
 use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
@@ -15,13 +15,21 @@ use uuid::Uuid;
 use crate::node_record::observe;
 use crate::rollouts::{create, fleet, id, spec, succeed};
 use crate::standby::{deploy, fail, provided};
+use crate::world::work;
 use crate::world::{World, deployment, ramdisk, resolved};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::rollout::RolloutWork;
 
 /// A rollout of three nodes. The first is the canary.
 fn rolling() -> (World, Vec<NodeId>) {
     let (mut world, nodes) = fleet(3);
-    create(&mut world, 1, &RolloutSpec { deployment: deployment(), ..spec(1, 1, 0) }, &nodes)
-        .unwrap();
+    create(
+        &mut world,
+        1,
+        &RolloutSpec { work: RolloutWork::Deploy(deployment().into()), ..spec(1, 1, 0) },
+        &nodes,
+    )
+    .unwrap();
     world.subject = nodes[0];
     (world, nodes)
 }
@@ -50,8 +58,8 @@ pub(crate) fn release(world: &mut World, nodes: &[NodeId], resume: bool) {
 pub(crate) fn scenario() -> World {
     let (mut world, nodes) = rolling();
     world.subject = nodes[1];
-    world.verb(ProvisionVerb::Manage).unwrap();
-    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.verb(Action::Manage).unwrap();
+    world.verb(Action::Inspect).unwrap();
     crate::standby::keep_after(&mut world, Step::TearDownInspection);
     world.update(FieldChange::Lessee("blue".to_owned())).unwrap();
     assert!(world.node().has_idle_agent() && world.node().idle_timeout().is_none());
@@ -95,7 +103,13 @@ fn rollout_reuses_a_registry_image_only_for_the_same_architecture() {
         let image = deployment.image.as_mut().unwrap();
         image.source = "oci://registry.example/os:1".to_owned();
         image.checksum = None;
-        create(&mut world, 1, &RolloutSpec { deployment, ..spec(1, 1, 0) }, &nodes).unwrap();
+        create(
+            &mut world,
+            1,
+            &RolloutSpec { work: RolloutWork::Deploy(deployment.into()), ..spec(1, 1, 0) },
+            &nodes,
+        )
+        .unwrap();
         succeed(&mut world, nodes[0]);
         let second = world.state.node(nodes[1]).unwrap().deployment.as_ref().unwrap();
         assert_eq!(second.image.is_some(), is_reused, "{by_bmc} {by_property:?}");
@@ -108,7 +122,7 @@ fn release_cancels_held_work_without_a_power_request() {
     world.begin(Step::WriteImage);
     restore(&mut world);
     assert_eq!(world.effect_of("c1", 1), None);
-    assert!(world.verb(ProvisionVerb::Abort).is_err());
+    assert!(world.verb(Action::Abort).is_err());
     let actions = world.state.held_actions(world.state.node(nodes[1]).unwrap());
     assert!(actions[0].starts_with("deploy by rollout"), "{actions:?}");
 
@@ -144,29 +158,22 @@ fn rollout_skips_pending_node_that_enters_maintenance() {
 #[test]
 fn only_rebuild_rollout_includes_node_whose_previous_system_is_intact() {
     let mut world = World::active(deployment());
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world.begin(Step::PrepareImage);
     fail(&mut world);
     assert!(world.state.can_revert(world.node()));
     for (verb, count) in [(Verb::Deploy, 0), (Verb::Rebuild, 1)] {
-        let spec = RolloutSpec { verb, deployment: deployment(), ..spec(1, 1, 0) };
-        let plan = world
-            .state
-            .plan_rollout(
-                &spec,
-                &[world.subject],
-                None,
-                &bessemer_domain::model::order::Terms::default(),
-            )
-            .unwrap();
+        let spec = RolloutSpec { work: work(verb, deployment()), ..spec(1, 1, 0) };
+        let plan =
+            world.state.plan_rollout(&spec, &Default::default(), &[world.subject], None).unwrap();
         assert_eq!(plan.nodes.len(), count, "{verb}");
     }
 }
 
 #[test]
 fn adoption_replaces_the_deployment_of_a_backup_once_and_touches_nothing() {
-    let adopt = || ProvisionVerb::Adopt(Box::new(ramdisk()));
-    for order in [None, Some(ProvisionVerb::Rebuild(None)), Some(ProvisionVerb::Undeploy)] {
+    let adopt = || Action::Adopt(ramdisk().into());
+    for order in [None, Some(Action::Rebuild(DeployOrder::repeat())), Some(Action::Undeploy)] {
         let mut world = World::active(deployment());
         assert!(world.verb(adopt()).is_err());
         order.into_iter().for_each(|order| drop(world.verb(order).unwrap()));
@@ -199,9 +206,9 @@ fn restored_unused_node_is_not_erased_before_its_disks_are_checked() {
     restore(&mut world);
     deploy(&mut world, ramdisk());
     world.settle();
-    assert!(world.verb(ProvisionVerb::Undeploy).unwrap_err().to_string().contains("held"));
+    assert!(world.verb(Action::Undeploy).unwrap_err().to_string().contains("held"));
     observe(&mut world, Observation::Vacant);
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
 }
 
 #[test]

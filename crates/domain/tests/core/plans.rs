@@ -1,12 +1,12 @@
 //! The steps of a deployment, which depend only on the request.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::PlanId;
 use bessemer_domain::model::node::{
     BootInterface, BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, DiskFormat,
     FieldChange, ImageSpec, KernelAndRamdisk, Plan, PowerState, ProvisionState, RequestedStep,
     Step, StepReport,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, ErrorKind};
 use serde_json::json;
 use uuid::Uuid;
@@ -15,6 +15,7 @@ use crate::world::{
     World, anaconda, bootc, custom_agent, deployment, node_id, plugin_step, ramdisk, raw_over_http,
     requested,
 };
+use bessemer_domain::model::order::DeployOrder;
 
 fn plan(spec: &DeploymentSpec) -> Plan {
     Plan::deploy(PlanId::new(Uuid::from_u128(1)), spec)
@@ -294,14 +295,14 @@ fn deploy_interface_defaults_to_that_of_hardware_type() {
 #[test]
 fn custom_agent_deploys_with_requested_steps_only() {
     let mut world = World::available();
-    world.verb(ProvisionVerb::Deploy(Box::new(custom_agent()))).unwrap();
+    world.verb(Action::Deploy(custom_agent().into())).unwrap();
     world.begin(plugin_step("write_raw", 80));
     assert_eq!(world.node().provision.state, ProvisionState::WaitCallBack);
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     assert_eq!(world.node().deployment.as_ref().unwrap().spec, custom_agent());
 
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world.begin(plugin_step("burn_in", 95));
     let (reason, message) = ("STEP_FAILED".to_owned(), "it smokes".to_owned());
     world.report(StepReport::Failed { reason, message });
@@ -314,8 +315,8 @@ fn custom_agent_without_steps_is_adopted() {
     let idle = || Box::new(DeploymentSpec { deploy_steps: Vec::new(), ..custom_agent() });
     let mut world = World::available();
 
-    world.verb(ProvisionVerb::Manage).unwrap();
-    world.verb(ProvisionVerb::Adopt(idle())).unwrap();
+    world.verb(Action::Manage).unwrap();
+    world.verb(Action::Adopt((*idle()).into())).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
 }
@@ -323,7 +324,7 @@ fn custom_agent_without_steps_is_adopted() {
 #[test]
 fn ramdisk_deploy_completes_at_power_on_and_accepts_no_agent() {
     let mut world = World::available();
-    world.verb(ProvisionVerb::Deploy(Box::new(ramdisk()))).unwrap();
+    world.verb(Action::Deploy(ramdisk().into())).unwrap();
     world.begin(Step::BootRamdisk);
     assert_eq!(world.node().provision.state, ProvisionState::Deploying);
     let bind = CommandBody::BindAgent {
@@ -336,10 +337,10 @@ fn ramdisk_deploy_completes_at_power_on_and_accepts_no_agent() {
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     assert_eq!(world.node().power.state, Some(PowerState::On));
 
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world.begin(Step::BootRamdisk);
     world.interrupt();
-    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(Action::Abort).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);
     assert_eq!(world.node().power.state, Some(PowerState::Off));
@@ -373,16 +374,16 @@ fn unsupported_interface_error_lists_alternatives() {
 #[test]
 fn cleaning_runs_plugin_steps() {
     let mut world = World::available();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     let steps = vec![Step::EraseDevices, plugin_step("burn_in", 50)];
-    world.verb(ProvisionVerb::Clean(steps)).unwrap();
+    world.verb(Action::Clean(steps)).unwrap();
     let planned = &world.node().plan.as_ref().unwrap().steps;
     let names: Vec<_> = planned.iter().map(|it| it.step.name().to_owned()).collect();
     assert_eq!(names, ["prepare_cleaning", "burn_in", "erase_devices", "tear_down_cleaning"]);
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Manageable);
 
-    let refused = world.verb(ProvisionVerb::Clean(vec![plugin_step("burn_in", 300)])).unwrap_err();
+    let refused = world.verb(Action::Clean(vec![plugin_step("burn_in", 300)])).unwrap_err();
     let ErrorKind::Invalid(invalid) = refused else { panic!("{refused}") };
     assert_eq!(invalid.field, "plugin_steps[0].priority");
 }

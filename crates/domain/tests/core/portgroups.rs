@@ -72,7 +72,14 @@ fn group_accepts_only_ports_of_its_node_and_network() {
     let other = NodeId::new(Uuid::from_u128(0x0c));
     let spec = NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() };
     let ports = Vec::new();
-    world.expect(CommandBody::CreateNode { node: other, name: None, spec: Box::new(spec), ports });
+    world.expect(CommandBody::CreateNode {
+        node: other,
+        name: None,
+        spec: Box::new(spec),
+        ports,
+        has_system: false,
+        has_automatic_lessee: false,
+    });
     create(&mut world, 2, group(other, "bond1")).unwrap();
     for wrong in [2, 3] {
         let moved = change(&mut world, 11, vec![PortChange::Portgroup(Some(group_id(wrong)))]);

@@ -1,15 +1,16 @@
 //! Power sync: the effects of a conductor polling the power state of its nodes.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::power::needs_power_sync;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName};
 use bessemer_domain::model::node::{Fault, NodeSpec, PowerState, PowerTarget, Step};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::process::power_sync::PowerSyncSchedule;
 use bessemer_domain::queries::effects::Effect;
 use bessemer_domain::{CommandBody, ErrorKind};
 use uuid::Uuid;
 
 use crate::world::{Outcome, World, deployment, node_id};
+use bessemer_domain::model::order::Order;
 
 fn conductor() -> ConductorId {
     ConductorId::try_new("c1").unwrap()
@@ -18,7 +19,7 @@ fn conductor() -> ConductorId {
 /// A node that is `manageable`, powered off and has no pending work.
 fn managed() -> World {
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
     assert_eq!(world.node().power.state, Some(PowerState::Off));
     world
@@ -114,26 +115,20 @@ fn sync_does_not_clear_maintenance_set_by_operator() {
 fn sync_skips_busy_and_unverified_nodes() {
     let mut world = World::new();
     assert!(!needs_power_sync(world.node()), "{}", world.node().provision.state);
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     assert!(!needs_power_sync(world.node()), "its power is being verified");
     world.settle();
     assert!(needs_power_sync(world.node()));
 
     let target = PowerTarget::On;
-    let on = CommandBody::SetPower {
-        node: node_id(),
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: None,
-    };
+    let on = CommandBody::from(Order::new(node_id(), Action::power(target)));
     world.expect(on);
     assert!(!needs_power_sync(world.node()));
     world.settle();
 
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.verb(Action::Deploy(deployment().into())).unwrap();
     world.begin(Step::WriteImage);
     assert_eq!(seen(&mut world, silent(), false), Vec::<&str>::new());
     world.settle();
@@ -176,6 +171,8 @@ fn schedule_backs_off_from_unreachable_bmc() {
         name: Some(NodeName::try_new("enrolled").unwrap()),
         spec: Box::new(NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() }),
         ports: Vec::new(),
+        has_system: false,
+        has_automatic_lessee: false,
     });
     let mut rounds = PowerSyncSchedule::new(3, 3);
     assert_eq!(rounds.begin(&world.state, &ConductorId::try_new("c9").unwrap()), []);

@@ -1,19 +1,18 @@
 //! Orders that follow a preview: digests at feature level 6, and typed values from level 7.
 
-use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
 use bessemer_domain::queries::preview::{bind, preview};
 use bessemer_domain::{Command, CommandBody, ErrorKind, Event};
 use serde_json::json;
-use uuid::Uuid;
 
 use crate::node_record::{accept, active, board, boot_with, rebuild};
+use crate::world::only_if;
 use crate::world::{World, deployment, node_id};
 
 const PARTS: [&str; 3] = ["machine", "occupant", "disks"];
 
 fn trial(world: &World, spec: DeploymentSpec) -> Command {
-    Command::new(CommandId::new(Uuid::nil()), "", world.state.now(), rebuild(spec, |_| ()))
+    world.command(None, rebuild(spec, |_| ())).unwrap()
 }
 
 fn facts(world: &World) -> String {
@@ -34,7 +33,8 @@ pub(crate) fn previewed_rebuild(world: &World) -> CommandBody {
 }
 
 fn bound_rebuild(world: &World, spec: DeploymentSpec, facts: &str) -> CommandBody {
-    rebuild(spec.clone(), |terms| bind(&world.state, &trial(world, spec), facts, terms))
+    let preview = Some(bind(&world.state, &trial(world, spec.clone()), facts));
+    only_if(rebuild(spec, |_| ()), |it| it.preview = preview)
 }
 
 fn refusal(world: &mut World, spec: DeploymentSpec, facts: &str) -> String {

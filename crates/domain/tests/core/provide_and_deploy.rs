@@ -1,24 +1,24 @@
 //! One command that checks, cleans and deploys.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{Fault, FieldChange, ProvisionState, Step, StepReport};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, Event};
 
 use crate::world::{Outcome, World, deployment, node_id};
+use bessemer_domain::model::order::Order;
 
 fn manageable() -> World {
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
     world
 }
 
 fn request(world: &mut World) -> Outcome {
-    world.send(CommandBody::ProvideAndDeploy {
-        node: node_id(),
-        expected_version: None,
-        spec: Box::new(deployment()),
-    })
+    world.send(CommandBody::from(Order::new(
+        node_id(),
+        Action::ProvideAndDeploy(deployment().into()),
+    )))
 }
 
 fn fail_at(world: &mut World, step: Step) {
@@ -33,7 +33,7 @@ pub(crate) fn scenario() -> World {
     for step in [Step::PrepareImage, Step::PrepareCleaning, Step::EraseDevicesMetadata] {
         fail_at(&mut world, step);
     }
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     request(&mut world).unwrap();
     world.settle();
     world
@@ -86,7 +86,7 @@ fn state_after_a_failure_shows_whether_erasing_started() {
 fn later_provide_does_not_run_an_aborted_deployment() {
     let mut world = manageable();
     request(&mut world).unwrap();
-    for verb in [ProvisionVerb::Abort, ProvisionVerb::Manage, ProvisionVerb::Provide] {
+    for verb in [Action::Abort, Action::Manage, Action::Provide] {
         world.verb(verb).unwrap();
         world.settle();
     }

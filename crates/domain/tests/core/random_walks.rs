@@ -2,9 +2,11 @@
 //! the same state.
 
 use crate::world::{World, custom_agent, deployment, node_id, plugin_step, ramdisk, requested};
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
 use bessemer_domain::model::node::{PowerState, PowerTarget, Step, StepReport, StepStatus};
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 use bessemer_domain::queries::effects::waiting_on;
 use bessemer_domain::{CommandBody, State};
 use proptest::prelude::*;
@@ -40,25 +42,25 @@ fn moves() -> impl Strategy<Value = Vec<Move>> {
     prop::collection::vec(one, 0..120)
 }
 
-fn verb(number: u8) -> ProvisionVerb {
+fn verb(number: u8) -> Action {
     match number {
-        0 => ProvisionVerb::Manage,
-        1 => ProvisionVerb::Provide,
-        2 => ProvisionVerb::Deploy(Box::new(deployment())),
-        3 => ProvisionVerb::Rebuild(None),
-        4 => ProvisionVerb::Undeploy,
-        5 => ProvisionVerb::Inspect,
-        6 => ProvisionVerb::Adopt(Box::new(deployment())),
-        7 => ProvisionVerb::Clean(vec![Step::EraseDevices, plugin_step("burn_in", 50)]),
-        8 => ProvisionVerb::Deploy(Box::new(custom_agent())),
-        9 => ProvisionVerb::Rebuild(Some(Box::new(ramdisk()))),
-        10 => ProvisionVerb::Rescue { password_hash: "$6$salt$hash".to_owned() },
-        11 => ProvisionVerb::Unrescue,
-        12 => ProvisionVerb::Service(vec![requested("burn_in", 90), requested("hold", 50)]),
-        13 => ProvisionVerb::Unhold,
-        14 => ProvisionVerb::Clean(vec![Step::asked_for(requested("hold", 50))]),
-        15 => ProvisionVerb::Service(vec![requested("reboot", 90)]),
-        _ => ProvisionVerb::Abort,
+        0 => Action::Manage,
+        1 => Action::Provide,
+        2 => Action::Deploy(deployment().into()),
+        3 => Action::Rebuild(DeployOrder::repeat()),
+        4 => Action::Undeploy,
+        5 => Action::Inspect,
+        6 => Action::Adopt(deployment().into()),
+        7 => Action::Clean(vec![Step::EraseDevices, plugin_step("burn_in", 50)]),
+        8 => Action::Deploy(custom_agent().into()),
+        9 => Action::Rebuild(ramdisk().into()),
+        10 => Action::Rescue { password_hash: "$6$salt$hash".to_owned() },
+        11 => Action::Unrescue,
+        12 => Action::Service(vec![requested("burn_in", 90), requested("hold", 50)]),
+        13 => Action::Unhold,
+        14 => Action::Clean(vec![Step::asked_for(requested("hold", 50))]),
+        15 => Action::Service(vec![requested("reboot", 90)]),
+        _ => Action::Abort,
     }
 }
 
@@ -77,14 +79,12 @@ fn apply_move(world: &mut World, one: &Move) {
             reason: "RANDOM".to_owned(),
             message: "it just failed".to_owned(),
         }),
-        Move::Power(number) => drop(world.send(CommandBody::SetPower {
-            node: node_id(),
-            expected_version: None,
-            target: [PowerTarget::On, PowerTarget::SoftOff, PowerTarget::Reboot]
-                [usize::from(*number)],
-            limit_seconds: None,
-            boot_device: None,
-        })),
+        Move::Power(number) => drop(world.send(CommandBody::from(Order::new(
+            node_id(),
+            Action::power(
+                [PowerTarget::On, PowerTarget::SoftOff, PowerTarget::Reboot][usize::from(*number)],
+            ),
+        )))),
         Move::Maintenance(on) => drop(world.send(CommandBody::SetMaintenance {
             node: node_id(),
             expected_version: None,

@@ -1,10 +1,10 @@
 //! Operations on a deployed machine (rescue and service), and holds in the middle of plans.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Fault, FieldChange, PowerState, ProvisionState, RequestedStep,
     Step, StepReport, Verb,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{CommandBody, ErrorKind, Event};
 use serde_json::json;
@@ -13,8 +13,8 @@ use crate::world::{World, deployment, node_id, plugin_step, ramdisk, requested};
 
 const HASH: &str = "$6$rounds=20000$salt$hash";
 
-fn rescue() -> ProvisionVerb {
-    ProvisionVerb::Rescue { password_hash: HASH.to_owned() }
+fn rescue() -> Action {
+    Action::Rescue { password_hash: HASH.to_owned() }
 }
 
 fn names(world: &World) -> Vec<String> {
@@ -49,7 +49,7 @@ fn rescue_and_unrescue_return_to_active() {
     assert_eq!(world.node().rescue_password_hash, None, "cleared once the machine has it");
     assert!(world.node().deployment.is_some());
 
-    world.verb(ProvisionVerb::Unrescue).unwrap();
+    world.verb(Action::Unrescue).unwrap();
     assert_eq!(names(&world), ["tear_down_rescue", "prepare_instance_boot", "boot_instance"]);
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
@@ -64,7 +64,7 @@ fn failed_rescue_powers_off_and_can_be_retried() {
         world.begin(Step::PrepareRescue);
         world.interrupt();
         if stop_by_verb {
-            world.verb(ProvisionVerb::Abort).unwrap();
+            world.verb(Action::Abort).unwrap();
         } else {
             fail(&mut world);
         }
@@ -75,7 +75,7 @@ fn failed_rescue_powers_off_and_can_be_retried() {
         world.verb(rescue()).unwrap();
         world.settle();
         assert_eq!(world.node().power.state, Some(PowerState::On), "stays on for the login");
-        world.verb(ProvisionVerb::Unrescue).unwrap();
+        world.verb(Action::Unrescue).unwrap();
         world.settle();
         assert_eq!(world.node().provision.state, ProvisionState::Active);
     }
@@ -87,7 +87,7 @@ fn unrescue_boots_ramdisk_deployment_from_its_iso() {
     world.settle();
     world.verb(rescue()).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Unrescue).unwrap();
+    world.verb(Action::Unrescue).unwrap();
     assert_eq!(names(&world), ["tear_down_rescue", "boot_ramdisk"]);
 }
 
@@ -95,7 +95,7 @@ fn unrescue_boots_ramdisk_deployment_from_its_iso() {
 fn service_boots_agent_only_if_a_step_needs_it() {
     let mut world = World::active(deployment());
     let steps = vec![requested("burn_in", 60), requested("reboot", 80)];
-    world.verb(ProvisionVerb::Service(steps)).unwrap();
+    world.verb(Action::Service(steps)).unwrap();
     let with_agent = [
         "prepare_service",
         "reboot",
@@ -110,7 +110,7 @@ fn service_boots_agent_only_if_a_step_needs_it() {
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
 
-    world.verb(ProvisionVerb::Service(vec![requested("reboot", 50)])).unwrap();
+    world.verb(Action::Service(vec![requested("reboot", 50)])).unwrap();
     assert_eq!(names(&world), ["reboot"]);
     assert!(!world.node().expects_agent());
     world.begin(Step::asked_for(requested("reboot", 50)));
@@ -123,13 +123,13 @@ fn service_boots_agent_only_if_a_step_needs_it() {
 #[test]
 fn abort_after_failed_service_boots_the_instance() {
     let mut world = World::active(deployment());
-    world.verb(ProvisionVerb::Service(vec![requested("burn_in", 60)])).unwrap();
+    world.verb(Action::Service(vec![requested("burn_in", 60)])).unwrap();
     world.begin(plugin_step("burn_in", 60));
-    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(Action::Abort).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::ServiceFailed);
     assert_eq!(world.node().power.state, Some(PowerState::Off));
-    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(Action::Abort).unwrap();
     assert_eq!(world.node().provision.state, ProvisionState::Servicing);
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
@@ -138,18 +138,18 @@ fn abort_after_failed_service_boots_the_instance() {
 
 #[test]
 fn service_without_agent_runs_with_the_instance_booted() {
-    let reboot = || ProvisionVerb::Service(vec![requested("reboot", 50)]);
+    let reboot = || Action::Service(vec![requested("reboot", 50)]);
     let hold = || requested("hold", 50);
     for steps in [vec![hold()], vec![requested("reboot", 80), hold()]] {
         let mut world = World::active(deployment());
-        world.verb(ProvisionVerb::Service(steps)).unwrap();
+        world.verb(Action::Service(steps)).unwrap();
         until_held(&mut world);
         world.verb(reboot()).unwrap();
         assert_eq!(names(&world), ["reboot"], "the instance is still running");
     }
 
     let mut world = World::active(deployment());
-    world.verb(ProvisionVerb::Service(vec![requested("burn_in", 60)])).unwrap();
+    world.verb(Action::Service(vec![requested("burn_in", 60)])).unwrap();
     world.begin(plugin_step("burn_in", 60));
     fail(&mut world);
     world.settle();
@@ -173,15 +173,15 @@ fn hold_ends_by_verb_or_timeout() {
     };
     let clean: Begin = || {
         let mut world = World::new();
-        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(Action::Manage).unwrap();
         world.settle();
         let steps = vec![Step::EraseDevices, Step::asked_for(requested("hold", 50))];
-        world.verb(ProvisionVerb::Clean(steps)).unwrap();
+        world.verb(Action::Clean(steps)).unwrap();
         world
     };
     let service: Begin = || {
         let mut world = World::active(deployment());
-        world.verb(ProvisionVerb::Service(vec![requested("hold", 50)])).unwrap();
+        world.verb(Action::Service(vec![requested("hold", 50)])).unwrap();
         world
     };
     for (begin, held, done, failed) in [
@@ -190,10 +190,7 @@ fn hold_ends_by_verb_or_timeout() {
         (service, ServiceHold, Active, ServiceFailed),
     ] {
         let mut world = begin();
-        assert!(matches!(
-            world.verb(ProvisionVerb::Unhold),
-            Err(ErrorKind::IllegalTransition { .. })
-        ));
+        assert!(matches!(world.verb(Action::Unhold), Err(ErrorKind::IllegalTransition { .. })));
         until_held(&mut world);
         assert_eq!(world.node().provision.state, held);
         assert_eq!(world.node().provision.target, Some(done));
@@ -204,7 +201,7 @@ fn hold_ends_by_verb_or_timeout() {
         // The hold continues after a conductor takes over.
         world.report(StepReport::Started);
         assert_eq!(world.node().provision.state, held);
-        world.verb(ProvisionVerb::Unhold).unwrap();
+        world.verb(Action::Unhold).unwrap();
         world.settle();
         assert_eq!(world.node().provision.state, done);
 
@@ -217,10 +214,10 @@ fn hold_ends_by_verb_or_timeout() {
         let mut world = begin();
         until_held(&mut world);
         if held == CleanHold {
-            world.verb(ProvisionVerb::Abort).unwrap();
+            world.verb(Action::Abort).unwrap();
             assert_eq!(world.node().provision.state, CleanFailed);
         } else {
-            world.verb(ProvisionVerb::Undeploy).unwrap();
+            world.verb(Action::Undeploy).unwrap();
             world.settle();
             assert_eq!(world.node().provision.state, Available);
         }
@@ -246,15 +243,15 @@ fn universal_step_validation_names_the_invalid_field() {
     ];
     for (step, field) in cases {
         let mut world = World::active(deployment());
-        let refused = world.verb(ProvisionVerb::Service(vec![step])).unwrap_err();
+        let refused = world.verb(Action::Service(vec![step])).unwrap_err();
         let ErrorKind::Invalid(invalid) = refused else { panic!("{refused}") };
         assert_eq!(invalid.field, field, "{invalid}");
     }
     let mut world = World::active(deployment());
-    assert!(world.verb(ProvisionVerb::Service(Vec::new())).is_err());
+    assert!(world.verb(Action::Service(Vec::new())).is_err());
     // A step may appear more than once.
     let steps = vec![wait(json!(9)), requested("reboot", 40), requested("reboot", 30)];
-    world.verb(ProvisionVerb::Service(steps)).unwrap();
+    world.verb(Action::Service(steps)).unwrap();
     assert_eq!(names(&world), ["wait", "reboot", "reboot"]);
     assert_eq!(world.node().current_step().unwrap().2.step.limit().as_secs(), 69);
 }
@@ -279,9 +276,9 @@ fn undeploy_tears_down_rescued_noop_node() {
     world.settle();
     // Also when the undeploy is aborted and requested again.
     for _ in 0..2 {
-        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.verb(Action::Undeploy).unwrap();
         assert_eq!(names(&world), ["tear_down"]);
-        world.verb(ProvisionVerb::Abort).unwrap();
+        world.verb(Action::Abort).unwrap();
     }
 }
 
@@ -289,7 +286,7 @@ fn undeploy_tears_down_rescued_noop_node() {
 fn noop_only_verifies_and_autodetect_records_its_choice() {
     let mut world = active_with_noop();
     let before = world.history.len();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     assert_eq!(names(&world), ["verify"]);
     assert!(
         world.history[before..]
@@ -319,12 +316,12 @@ fn noop_only_verifies_and_autodetect_records_its_choice() {
 fn failed_cleaning_sets_fault_until_manage() {
     let mut world = World::deploying(deployment());
     world.settle();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.begin(Step::EraseDevicesMetadata);
     fail(&mut world);
     assert_eq!(world.node().fault, Some(Fault::Clean));
     world.settle();
     assert!(world.node().provision.state.verbs().contains(&Verb::Manage));
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     assert_eq!(world.node().fault, None);
 }

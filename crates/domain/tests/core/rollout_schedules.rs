@@ -3,7 +3,6 @@
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::FieldChange;
-use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::{
     KeyLimit, RolloutOptions, RolloutSpec, RolloutVerb, Stage, Standing,
 };
@@ -20,11 +19,11 @@ pub(crate) fn create(
     options: RolloutOptions,
     nodes: &[NodeId],
 ) -> Outcome {
-    let terms = Terms { rollout: Some(Box::new(options)), ..Terms::default() };
     let spec = Box::new(spec);
     let nodes = nodes.to_vec();
-    let body = CommandBody::CreateRollout { rollout: id(1), spec, nodes, image_bytes: None };
-    world.send(body.with_terms(terms))
+    let body =
+        CommandBody::CreateRollout { rollout: id(1), spec, nodes, image_bytes: None, options };
+    world.send(body)
 }
 
 /// A letter for each node: pending, waiting, in flight (`>`), checking, done, failed or skipped.
@@ -33,7 +32,7 @@ pub(crate) fn picture(world: &World, nodes: &[NodeId]) -> String {
     let state = &State::decode(&serde_json::to_vec(&world.state).unwrap()).unwrap();
     let all: Vec<_> = stages(state, state.rollout(id(1)).unwrap()).collect();
     let letter = |node: &NodeId| match all.iter().find(|it| it.0 == *node).unwrap().1 {
-        _ if state.rollout_turns(id(1)).unwrap().awaits_release(*node) => 'w',
+        _ if state.rollout(id(1)).unwrap().turns.as_ref().unwrap().awaits_release(*node) => 'w',
         Stage::Pending => '.',
         Stage::Deploying => '>',
         Stage::Checking => 'c',

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName, RolloutId};
 use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, FieldChange, NodeSpec, ProvisionState, Step, StepReport, Verb,
+    DeployInterface, DeploymentSpec, FieldChange, NodeSpec, ProvisionState, Step, StepReport,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, Limits, Rollout, RolloutSpec, RolloutVerb, Stage, Standing,
 };
@@ -18,7 +18,11 @@ use proptest::prelude::*;
 use serde_json::json;
 use uuid::Uuid;
 
+use crate::world::with;
 use crate::world::{Outcome, World, deployment};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::rollout::RolloutOptions;
+use bessemer_domain::model::rollout::RolloutWork;
 
 /// Creates `count` available nodes, named `m0`, `m1` and so on.
 pub(crate) fn fleet(count: usize) -> (World, Vec<NodeId>) {
@@ -37,10 +41,12 @@ pub(crate) fn fleet(count: usize) -> (World, Vec<NodeId>) {
             name: Some(NodeName::try_new(&format!("m{number}")).unwrap()),
             spec: Box::new(spec),
             ports: Vec::new(),
+            has_system: false,
+            has_automatic_lessee: false,
         });
-        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(Action::Manage).unwrap();
         world.settle();
-        world.verb(ProvisionVerb::Provide).unwrap();
+        world.verb(Action::Provide).unwrap();
     }
     (world, nodes)
 }
@@ -51,15 +57,11 @@ pub(crate) fn id(number: u128) -> RolloutId {
 
 pub(crate) fn spec(canary: u32, max_in_flight: u32, max_failed_percent: u32) -> RolloutSpec {
     RolloutSpec {
-        name: None,
-        verb: Verb::Deploy,
-        deployment: DeploymentSpec {
-            image: None,
-            deploy_interface: DeployInterface::Noop,
-            ..deployment()
-        },
         limits: Limits { canary, max_in_flight, max_failed_percent },
-        health_check: None,
+        ..RolloutSpec::new(RolloutWork::Deploy(
+            DeploymentSpec { image: None, deploy_interface: DeployInterface::Noop, ..deployment() }
+                .into(),
+        ))
     }
 }
 
@@ -83,6 +85,7 @@ pub(crate) fn create(
         spec: Box::new(spec.clone()),
         nodes: nodes.to_vec(),
         image_bytes: None,
+        options: RolloutOptions::default(),
     })
 }
 
@@ -212,7 +215,7 @@ fn rollout_skips_ineligible_nodes_with_a_reason() {
     };
     set(&mut world, nodes[0], "fan");
     world.subject = nodes[1];
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     create(&mut world, 2, &spec(1, 1, 0), &[nodes[2]]).unwrap();
     create(&mut world, 1, &spec(1, 1, 100), &nodes).unwrap();
     let plan = &rollout(&world).plan;
@@ -239,7 +242,7 @@ fn rollout_does_not_rebuild_protected_node() {
     nodes.iter().for_each(|node| succeed(&mut world, *node));
     let changes = vec![FieldChange::Protected(true)];
     world.expect(CommandBody::UpdateNode { node: nodes[0], expected_version: None, changes });
-    let rebuild = RolloutSpec { verb: Verb::Rebuild, ..spec(1, 2, 0) };
+    let rebuild = RolloutSpec { work: rebuild(), ..spec(1, 2, 0) };
     create(&mut world, 2, &rebuild, &nodes).unwrap();
     let plan = &world.state.rollout(id(2)).unwrap().plan;
     assert_eq!((&plan.nodes[..], plan.skipped.len()), (&nodes[1..], 1));
@@ -250,15 +253,15 @@ fn rollout_does_not_rebuild_protected_node() {
 fn rollout_skips_node_whose_disks_are_too_small() {
     let (mut world, nodes) = fleet(1);
     world.subject = nodes[0];
-    world.verb(ProvisionVerb::Manage).unwrap();
-    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.verb(Action::Manage).unwrap();
+    world.verb(Action::Inspect).unwrap();
     world.begin(Step::PrepareInspection);
     let result = crate::world::result_of(Step::PrepareInspection);
     world.report(StepReport::Completed(Box::new(result)));
     world.settle();
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     let plan = |bytes| {
-        world.state.plan_rollout(&spec(1, 1, 0), &nodes, bytes, &Default::default()).unwrap()
+        world.state.plan_rollout(&spec(1, 1, 0), &Default::default(), &nodes, bytes).unwrap()
     };
     assert_eq!(plan(None).nodes, nodes);
     assert_eq!(plan(Some(4 << 30)).nodes, nodes);
@@ -272,17 +275,17 @@ fn rollout_counts_aborted_rebuilt_or_deleted_node_as_failed() {
     create(&mut world, 1, &spec(3, 3, 100), &nodes).unwrap();
     for node in &nodes {
         world.subject = *node;
-        world.verb(ProvisionVerb::Abort).unwrap();
+        world.verb(Action::Abort).unwrap();
     }
     let rollout = rollout(&world);
     assert_eq!(rollout.standing, Standing::Completed);
     let reason = &rollout.failures[0].reason;
     assert!(reason.contains("deploy was ended by `abort`"), "{reason}");
 
-    let rebuild = RolloutSpec { verb: Verb::Rebuild, ..spec(3, 3, 100) };
+    let rebuild = RolloutSpec { work: rebuild(), ..spec(3, 3, 100) };
     create(&mut world, 2, &checked(by_url("http://{name}/"), rebuild), &nodes).unwrap();
     succeed(&mut world, nodes[0]);
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     succeed(&mut world, nodes[1]);
     let reason = Some("gone".to_owned());
     world.expect(CommandBody::SetMaintenance { node: nodes[1], expected_version: None, reason });
@@ -388,7 +391,7 @@ fn health_check_kinds_are_validated_and_serialized() {
 fn finished_rollout_frees_its_name_and_oldest_are_pruned() {
     let (mut world, nodes) = fleet(1);
     let name = Some(NodeName::try_new("weekly").unwrap());
-    let named = RolloutSpec { name, verb: Verb::Rebuild, ..spec(1, 1, 0) };
+    let named = RolloutSpec { name, work: rebuild(), ..spec(1, 1, 0) };
     create(&mut world, 1, &spec(1, 1, 0), &nodes).unwrap();
     succeed(&mut world, nodes[0]);
     for number in 2..30 {
@@ -456,8 +459,8 @@ fn apply_move(world: &mut World, nodes: &[NodeId], one: &Move) {
         {
             fail(world, node);
         }
-        Move::Abort(_) => drop(world.verb(ProvisionVerb::Abort)),
-        Move::Rebuild(_) => drop(world.verb(ProvisionVerb::Rebuild(None))),
+        Move::Abort(_) => drop(world.verb(Action::Abort)),
+        Move::Rebuild(_) => drop(world.verb(Action::Rebuild(DeployOrder::repeat()))),
         Move::Maintenance(_, on) => drop(world.send(CommandBody::SetMaintenance {
             node,
             expected_version: None,
@@ -524,19 +527,21 @@ fn kexec_is_for_the_nodes_after_the_canary() {
     use bessemer_domain::model::kexec::KexecPhase;
 
     let (mut world, nodes) = fleet(2);
-    let terms = bessemer_domain::model::order::Terms {
-        kexec: true,
-        ..bessemer_domain::model::order::Terms::default()
-    };
     let spec = Box::new(spec(1, 1, 0));
     let order = CommandBody::CreateRollout {
         rollout: id(1),
         spec,
         nodes: nodes.clone(),
         image_bytes: None,
+        options: RolloutOptions::default(),
     };
-    world.expect(order.with_terms(terms));
+    world.expect(with(order, |it| it.options.kexec = true));
     assert_eq!(world.state.kexec(nodes[0]), Some(KexecPhase::Canary));
     succeed(&mut world, nodes[0]);
     assert_eq!(world.state.kexec(nodes[1]), Some(KexecPhase::Requested));
+}
+
+/// The deployment of [`spec`], as a rebuild.
+pub(crate) fn rebuild() -> RolloutWork {
+    RolloutWork::Rebuild(Box::new(spec(1, 1, 0).order().unwrap().clone()))
 }

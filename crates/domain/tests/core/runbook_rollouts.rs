@@ -1,13 +1,13 @@
 //! Rollouts of runbooks: the order that each node gets, its result, and the canaries.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
     FieldChange, MachineFact, MachineModel, PlanKind, PowerState, PowerTarget, ProvisionState,
     StepReport, StepResult,
 };
 use bessemer_domain::model::observation::{NOT_VERIFIED, Observation};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::model::rollout::{
     HealthCheckKind, RolloutOptions, RolloutSpec, RolloutVerb, Standing,
@@ -19,6 +19,8 @@ use crate::baselines::{give_trait, reading, runbook, setting, sync, update};
 use crate::rollout_schedules::{self, per_rack, picture, release, skip, standing};
 use crate::rollouts::{checked, fail, fleet, id, spec, steer};
 use crate::world::{Outcome, World, requested};
+use bessemer_domain::model::order::Order;
+use bessemer_domain::model::rollout::RolloutWork;
 
 const NAME: &str = "CUSTOM_BASELINE";
 
@@ -40,32 +42,30 @@ fn models(products: &[&str]) -> (World, Vec<NodeId>) {
     (world, nodes)
 }
 
-fn order(world: &mut World, node: NodeId, verb: ProvisionVerb) {
+fn order(world: &mut World, node: NodeId, verb: Action) {
     world.subject = node;
     world.verb(verb).unwrap();
     world.settle();
 }
 
 fn power(world: &mut World, target: PowerTarget) {
-    world.expect(CommandBody::SetPower {
-        node: world.subject,
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: None,
-    });
+    world.expect(CommandBody::from(Order::new(world.subject, Action::power(target))));
     world.settle();
 }
 
 fn deploy(world: &mut World, node: NodeId) {
-    order(world, node, ProvisionVerb::Deploy(Box::new(spec(1, 1, 0).deployment)));
+    order(world, node, Action::Deploy(crate::world::deployment().into()));
     power(world, PowerTarget::On);
 }
 
 fn create(world: &mut World, like: RolloutSpec, steps: &[Value], nodes: &[NodeId]) -> Outcome {
     let mut options = RolloutOptions::default();
     options.runbooks.push(runbook(NAME, steps));
-    let spec = RolloutSpec::for_runbooks(None, like.limits, like.health_check);
+    let spec = RolloutSpec {
+        limits: like.limits,
+        health_check: like.health_check,
+        ..RolloutSpec::new(RolloutWork::Runbooks)
+    };
     rollout_schedules::create(world, spec, options, nodes)
 }
 
@@ -113,7 +113,7 @@ fn each_node_gets_the_order_for_its_state_and_returns_to_that_state() {
     deploy(&mut world, nodes[0]);
     let changes = vec![FieldChange::Protected(true)];
     world.expect(CommandBody::UpdateNode { node: nodes[0], expected_version: None, changes });
-    order(&mut world, nodes[1], ProvisionVerb::Manage);
+    order(&mut world, nodes[1], Action::Manage);
     world.subject = nodes[2];
     world.update(FieldChange::AutomatedClean(Some(true))).unwrap();
     power(&mut world, PowerTarget::Off);
@@ -162,14 +162,18 @@ fn canary_is_a_node_that_needs_the_image() {
 fn node_that_has_failed_before_takes_its_place_in_a_limit_first() {
     let (mut world, nodes) = models(&["a"; 2]);
     deploy(&mut world, nodes[1]);
-    world.verb(ProvisionVerb::Service(vec![requested("reboot", 50)])).unwrap();
+    world.verb(Action::Service(vec![requested("reboot", 50)])).unwrap();
     fail(&mut world, nodes[1]);
     let mut options = per_rack(1, false);
     options.runbooks.push(runbook(NAME, &to_version_2()));
-    let spec = RolloutSpec::for_runbooks(None, spec(1, 5, 100).limits, None);
+    let spec =
+        RolloutSpec { limits: spec(1, 5, 100).limits, ..RolloutSpec::new(RolloutWork::Runbooks) };
     rollout_schedules::create(&mut world, spec, options, &nodes).unwrap();
     assert_eq!(picture(&world, &nodes), ".>");
-    assert_eq!(world.state.rollout_turns(id(1)).unwrap().schedule.capacity(), Some(1));
+    assert_eq!(
+        world.state.rollout(id(1)).unwrap().turns.as_ref().unwrap().schedule.capacity(),
+        Some(1)
+    );
 }
 
 #[test]
@@ -235,7 +239,7 @@ fn plan_counts_the_running_systems_that_it_restarts_by_tenant() {
     let counts = |step: Value| {
         let mut options = RolloutOptions::default();
         options.runbooks.push(runbook(NAME, &[step]));
-        Vec::from_iter(restarts(&world.state, Some(&options), &nodes))
+        Vec::from_iter(restarts(&world.state, &options, &nodes))
     };
     assert_eq!(counts(update("bios", Some("2.0"))), [("", 1), ("blue", 2)]);
     assert_eq!(counts(update("bmc", Some("3.0"))), []);
@@ -275,8 +279,8 @@ fn node_that_is_busy_or_newly_deployed_at_its_turn_is_skipped() {
     let (mut world, nodes) = models(&["a"; 4]);
     create(&mut world, spec(1, 1, 0), &to_version_2(), &nodes).unwrap();
     deploy(&mut world, nodes[1]);
-    order(&mut world, nodes[2], ProvisionVerb::Manage);
-    world.verb(ProvisionVerb::Inspect).unwrap();
+    order(&mut world, nodes[2], Action::Manage);
+    world.verb(Action::Inspect).unwrap();
     flash(&mut world, nodes[0], Flash::Verified, "2.0");
     assert_eq!(picture(&world, &nodes), "dss>");
 }
@@ -298,7 +302,8 @@ pub(crate) fn scenario() -> World {
     sync(&mut world, nodes[4], reading("2.0", &json!({"Turbo": "On"})));
     let mut options = per_rack(1, true);
     options.runbooks.push(runbook(NAME, &to_version_2()));
-    let spec = RolloutSpec::for_runbooks(None, spec(1, 5, 100).limits, None);
+    let spec =
+        RolloutSpec { limits: spec(1, 5, 100).limits, ..RolloutSpec::new(RolloutWork::Runbooks) };
     rollout_schedules::create(&mut world, spec, options, &nodes).unwrap();
     sync(&mut world, nodes[4], reading("2.0", &json!({"Turbo": "On"})));
     nodes[..4].iter().for_each(|node| drop(release(&mut world, *node).unwrap()));
@@ -318,7 +323,7 @@ pub(crate) fn readings_scenario() -> World {
     world.record(vec![MachineFact::BootTime(200)]);
     deploy(&mut world, nodes[0]);
     power(&mut world, PowerTarget::ShutDown);
-    order(&mut world, nodes[0], ProvisionVerb::Undeploy);
+    order(&mut world, nodes[0], Action::Undeploy);
     sync(&mut world, nodes[0], reading("1.0", &json!({})));
     create(&mut world, spec(1, 1, 0), &[update("bios", Some("1.0"))], &nodes).unwrap();
     let mut changed = reading("0.9", &json!({}));

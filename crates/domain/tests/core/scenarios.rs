@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::outcome::RETENTION;
 use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::chassis::ChassisSpec;
@@ -16,8 +15,9 @@ use bessemer_domain::model::inspection::InspectionRuleSpec;
 use bessemer_domain::model::node::{
     BootChangeCause, BootMode, BootOnce, ConfigDrive, DeployInterface, DeploymentSpec, FieldChange,
     FirmwareStep, Inspected, InstallerStatus, MachineFact, ManagementChange, PowerState,
-    PowerTarget, RaidConfig, RequestedStep, Step, StepReport, StepResult, SystemIdentity, Verb,
+    PowerTarget, RaidConfig, RequestedStep, Step, StepReport, StepResult, SystemIdentity,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::port::{PortChange, PortSpec};
 use bessemer_domain::model::portgroup::PortgroupSpec;
 use bessemer_domain::model::resource::Edit;
@@ -37,6 +37,9 @@ use crate::world::{
     World, anaconda, bootc, custom_agent, deployment, firmware, inventory, ipmi_node_id, node_id,
     ramdisk, raw_over_http, requested,
 };
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
+use bessemer_domain::model::rollout::RolloutOptions;
 
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
@@ -108,13 +111,7 @@ fn incarnation(number: u128) -> Incarnation {
 }
 
 fn power(target: PowerTarget) -> CommandBody {
-    CommandBody::SetPower {
-        node: node_id(),
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: None,
-    }
+    CommandBody::from(Order::new(node_id(), Action::power(target)))
 }
 
 fn maintenance(reason: Option<&str>) -> CommandBody {
@@ -133,15 +130,15 @@ fn lifecycle() -> World {
         ..PortSpec::new(node_id(), "52:54:00:00:00:07".parse().unwrap())
     };
     world.expect(CommandBody::CreatePort { port, spec: Box::new(spec) });
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     world.settle();
     world.expect(maintenance(Some("fan")));
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap_err();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap_err();
     world.expect(maintenance(None));
 
-    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.verb(Action::Deploy(deployment().into())).unwrap();
     world.register("c2", 2);
     world.expect(CommandBody::DrainConductor { conductor: conductor("c1"), force: true });
     assert!(world.work(), "c1 releases the node");
@@ -163,17 +160,17 @@ fn lifecycle() -> World {
     world.expect(power(PowerTarget::On));
     let (epoch, result) = (world.node().epoch(), Err("the BMC is silent".to_owned()));
     world.expect(CommandBody::ReportPower { node: node_id(), epoch, requested_at: None, result });
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world.begin(Step::WriteImage);
     let (reason, message) = ("DISK_FAILED".to_owned(), "no space".to_owned());
     world.report(StepReport::Failed { reason, message });
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Manage).unwrap();
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Manage).unwrap();
+    world.verb(Action::Provide).unwrap();
     world.begin(Step::EraseDevicesMetadata);
-    world.verb(ProvisionVerb::Abort).unwrap();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Abort).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.expect(CommandBody::DeletePort { port });
     world.expect(CommandBody::DeleteNode { node: node_id(), expected_version: None });
     let (gone, process) = (conductor("c1"), incarnation(1));
@@ -189,15 +186,15 @@ fn upgrade_scenario() -> World {
 /// Rescue, service and holds.
 fn rescue_scenario() -> World {
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     world.settle();
     let deploy_steps = vec![requested("hold", 50), requested("reboot", 45)];
     let spec = DeploymentSpec { deploy_steps, ..deployment() };
-    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    world.verb(Action::Deploy(spec.into())).unwrap();
     world.begin(Step::asked_for(requested("hold", 50)));
-    world.verb(ProvisionVerb::Unhold).unwrap();
+    world.verb(Action::Unhold).unwrap();
     world.settle();
     let changes = vec![
         FieldChange::Protected(true),
@@ -208,23 +205,24 @@ fn rescue_scenario() -> World {
         FieldChange::RetiredReason(String::new()),
     ];
     world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
-    world.verb(ProvisionVerb::Rescue { password_hash: "$6$salt$hash".to_owned() }).unwrap();
+    world.verb(Action::Rescue { password_hash: "$6$salt$hash".to_owned() }).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Unrescue).unwrap();
+    world.verb(Action::Unrescue).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Service(vec![requested("burn_in", 90)])).unwrap();
+    world.verb(Action::Service(vec![requested("burn_in", 90)])).unwrap();
     world.begin(Step::PrepareService);
-    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(Action::Abort).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(Action::Abort).unwrap();
     world.settle();
-    world.expect(CommandBody::SetPower {
-        node: node_id(),
-        expected_version: None,
-        target: PowerTarget::SoftReboot,
-        limit_seconds: Some(60),
-        boot_device: None,
-    });
+    world.expect(CommandBody::from(Order::new(
+        node_id(),
+        Action::Power {
+            target: PowerTarget::SoftReboot,
+            limit_seconds: Some(60),
+            boot_device: None,
+        },
+    )));
     world
 }
 
@@ -236,9 +234,9 @@ fn allocation_scenario() -> World {
         FieldChange::AutomatedClean(Some(false)),
     ];
     world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     let mut allocate = |number, name: &str, node| {
         let allocation = AllocationId::new(Uuid::from_u128(number));
         let spec = AllocationSpec {
@@ -253,12 +251,12 @@ fn allocation_scenario() -> World {
     let first = allocate(0x501, "first", None);
     allocate(0x502, "none-left", None);
     world.expect(CommandBody::DeleteAllocation { allocation: first });
-    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.verb(Action::Deploy(deployment().into())).unwrap();
     world.settle();
     let spec = Box::new(AllocationSpec::default());
     let (allocation, node) = (AllocationId::new(Uuid::from_u128(0x503)), Some(node_id()));
     world.expect(CommandBody::CreateAllocation { allocation, spec, node });
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     world
 }
@@ -290,7 +288,7 @@ fn template_scenario() -> World {
 /// Power sync of nodes that have no pending work.
 fn power_sync_scenario() -> World {
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
     let silent = || Err("the BMC is silent".to_owned());
     for (seen, force) in
@@ -314,7 +312,7 @@ fn installer_scenario() -> World {
         status,
         message: message.to_owned(),
     };
-    world.verb(ProvisionVerb::Deploy(Box::new(anaconda()))).unwrap();
+    world.verb(Action::Deploy(anaconda().into())).unwrap();
     world.begin(Step::RunInstaller);
     world.expect(report(InstallerStatus::Fetched, ""));
     let epoch = world.node().epoch();
@@ -334,9 +332,9 @@ fn inspection_scenario() -> World {
     world.expect(CommandBody::CreateInspectionRule { rule, spec: Box::new(spec.clone()) });
     let spec = Box::new(InspectionRuleSpec { priority: 7, ..spec });
     world.expect(CommandBody::UpdateInspectionRule { rule, expected_version: Some(1), spec });
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.verb(Action::Inspect).unwrap();
     world.begin(Step::PrepareInspection);
     let inspected = Inspected {
         inventory: inventory(64 << 30),
@@ -354,7 +352,7 @@ fn inspection_scenario() -> World {
 /// Software RAID and networks without DHCP.
 fn raid_scenario() -> World {
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
     let object = |json: serde_json::Value| json.as_object().unwrap().clone();
     let raid = object(json!({"logical_disks": [
@@ -370,9 +368,9 @@ fn raid_scenario() -> World {
         FieldChange::NetworkData(network),
     ];
     world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
-    world.verb(ProvisionVerb::Clean(vec![Step::CreateRaid])).unwrap();
+    world.verb(Action::Clean(vec![Step::CreateRaid])).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Clean(vec![Step::DeleteRaid, Step::EraseDevices])).unwrap();
+    world.verb(Action::Clean(vec![Step::DeleteRaid, Step::EraseDevices])).unwrap();
     world.begin(Step::EraseDevices);
     world
 }
@@ -392,19 +390,20 @@ fn firmware_scenario() -> World {
         PortChange::ExtraKey("rack".to_owned(), Some(json!(7))),
     ];
     world.expect(CommandBody::UpdatePort { port, expected_version: Some(1), changes });
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
     for device in BootOnce::ALL {
-        world.expect(CommandBody::SetPower {
-            node: node_id(),
-            expected_version: None,
-            target: PowerTarget::Reboot,
-            limit_seconds: None,
-            boot_device: Some(*device),
-        });
+        world.expect(CommandBody::from(Order::new(
+            node_id(),
+            Action::Power {
+                target: PowerTarget::Reboot,
+                limit_seconds: None,
+                boot_device: Some(*device),
+            },
+        )));
         world.settle();
     }
-    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.verb(Action::Inspect).unwrap();
     world.begin(Step::PrepareInspection);
     let inspected = Inspected {
         inventory: inventory(64 << 30),
@@ -424,7 +423,7 @@ fn firmware_scenario() -> World {
         let args = args.as_object().unwrap().clone();
         Step::asked_for(RequestedStep { args, ..requested(name, 90) })
     });
-    world.verb(ProvisionVerb::Clean(steps.collect())).unwrap();
+    world.verb(Action::Clean(steps.collect())).unwrap();
     world.settle();
     world
 }
@@ -524,6 +523,7 @@ fn rollout_scenario() -> World {
         spec: Box::new(spec),
         nodes: nodes.clone(),
         image_bytes: Some(1 << 30),
+        options: RolloutOptions::default(),
     });
     rollouts::fail(&mut world, nodes[0]);
     rollouts::steer(&mut world, RolloutVerb::Resume).unwrap();
@@ -537,7 +537,7 @@ fn rollout_scenario() -> World {
         failure: None,
     });
     // Enough rollouts for the first one to be pruned.
-    let again = RolloutSpec { verb: Verb::Rebuild, ..rollouts::spec(1, 1, 0) };
+    let again = RolloutSpec { work: rollouts::rebuild(), ..rollouts::spec(1, 1, 0) };
     for number in 2..22 {
         rollouts::create(&mut world, number, &again, &nodes[1..2]).unwrap();
         rollouts::succeed(&mut world, nodes[1]);
@@ -589,7 +589,7 @@ fn management_scenario() -> World {
     let (name, extra) = (NodeName::try_new("web").ok(), [("a".to_owned(), json!(1))]);
     let (extra, expected_version) = (extra.into_iter().collect(), Some(1));
     world.expect(CommandBody::UpdateAllocation { allocation, expected_version, name, extra });
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world
 }
 
@@ -617,22 +617,22 @@ fn every_deploy_interface() -> World {
     ];
     let with_drive = |spec| DeploymentSpec { config_drive: Some(drive.clone()), ..spec };
     let mut world = World::with_ipmi();
-    let deploy = |world: &mut World, spec| {
-        world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    let deploy = |world: &mut World, spec: DeploymentSpec| {
+        world.verb(Action::Deploy(spec.into())).unwrap();
         world.settle();
-        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.verb(Action::Undeploy).unwrap();
         world.settle();
     };
     deploy(&mut world, with_drive(anaconda()));
     world.subject = node_id();
-    for verb in [ProvisionVerb::Manage, ProvisionVerb::Provide] {
+    for verb in [Action::Manage, Action::Provide] {
         world.verb(verb).unwrap();
         world.settle();
     }
     for spec in specs.map(with_drive).into_iter().chain([by(DeployInterface::Noop)]) {
         deploy(&mut world, spec);
     }
-    world.verb(ProvisionVerb::Deploy(Box::new(with_drive(deployment())))).unwrap();
+    world.verb(Action::Deploy(with_drive(deployment()).into())).unwrap();
     world
 }
 
@@ -675,8 +675,8 @@ fn reported_by_bmc() -> World {
         incarnation: Incarnation::new(Uuid::from_u128(1)),
         health: MachineHealth::Critical,
     });
-    world.verb(ProvisionVerb::Manage).unwrap();
-    world.verb(ProvisionVerb::Clean(vec![Step::DeleteVolumes])).unwrap();
+    world.verb(Action::Manage).unwrap();
+    world.verb(Action::Clean(vec![Step::DeleteVolumes])).unwrap();
     world.settle();
     world
 }

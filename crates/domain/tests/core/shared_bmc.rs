@@ -1,9 +1,9 @@
 //! Two nodes that refer to the same system of the same BMC.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::identity::check_bmc;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{NodeSpec, Step};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, State};
 use uuid::Uuid;
 
@@ -22,6 +22,8 @@ pub(crate) fn create(world: &mut World, number: u128, settings: &str) {
         name: None,
         spec,
         ports: Vec::new(),
+        has_system: false,
+        has_automatic_lessee: false,
     });
 }
 
@@ -60,10 +62,10 @@ pub(crate) fn scenario() -> World {
     let mut world = World::new();
     for number in [1, 2] {
         create(&mut world, number, "ipmi address=bmc");
-        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(Action::Manage).unwrap();
         world.settle();
     }
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     world.begin(Step::PrepareCleaning);
     world
 }

@@ -1,9 +1,10 @@
 //! A share that is updated by deltas equals the share computed from the whole state, and yields the
 //! same effects.
 
-use bessemer_domain::machine::{Change, ProvisionVerb};
+use bessemer_domain::machine::Change;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
 use bessemer_domain::model::node::{FieldChange, NodeSpec};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::port::PortChange;
 use bessemer_domain::queries::effects::effect;
 use bessemer_domain::queries::share::{Follower, deltas};
@@ -100,6 +101,8 @@ fn create(world: &mut World, number: u8) {
         name: None,
         spec: Box::new(NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() }),
         ports: vec![(port(number), format!("52:54:00:00:00:{number:02x}").parse().unwrap())],
+        has_system: false,
+        has_automatic_lessee: false,
     });
 }
 
@@ -116,7 +119,7 @@ fn shares_follow_nodes_and_ports_between_conductors() {
     for number in 0..12 {
         create(&mut world, number);
         world.subject = node(number);
-        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(Action::Manage).unwrap();
         world.work();
     }
     world.register("c2", 2);

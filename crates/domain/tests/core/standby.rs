@@ -1,15 +1,17 @@
 //! Fast track, early boot and staging.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     BootMode, DeployInterface, DeploymentSpec, EarlyBoot, FieldChange, MachineFact,
     ManagementChange, PowerState, PowerTarget, ProvisionState, Step, StepReport, StepResult,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{CommandBody, Timestamp};
 
 use crate::management;
 use crate::world::{Outcome, World, deployment, ramdisk, raw_over_http};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 pub(crate) fn bind(world: &mut World, token_digest: &str) -> Outcome {
     world.send(CommandBody::BindAgent {
@@ -30,9 +32,9 @@ pub(crate) fn keep_after(world: &mut World, tear_down: Step) {
 /// A `manageable` node whose inspection has kept the agent.
 fn inspected() -> World {
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.verb(Action::Inspect).unwrap();
     keep_after(&mut world, Step::TearDownInspection);
     assert!(world.node().has_idle_agent());
     world
@@ -40,21 +42,17 @@ fn inspected() -> World {
 
 pub(crate) fn provided() -> World {
     let mut world = inspected();
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     keep_after(&mut world, Step::TearDownCleaning);
     world
 }
 
 pub(crate) fn deploy(world: &mut World, spec: DeploymentSpec) {
-    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    world.verb(Action::Deploy(spec.into())).unwrap();
 }
 
 pub(crate) fn stage(world: &mut World, spec: DeploymentSpec) -> Outcome {
-    world.send(CommandBody::StageImage {
-        node: world.subject,
-        expected_version: None,
-        spec: Box::new(spec),
-    })
+    world.send(CommandBody::from(Order::new(world.subject, Action::Stage(spec.into()))))
 }
 
 fn boot_early(world: &mut World, phase: EarlyBoot) {
@@ -125,7 +123,7 @@ fn fast_track_reuses_agent_until_the_instance_boots() {
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     assert_eq!((&world.node().agent, &world.node().machine.idle), (&None, &None));
 
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.begin(Step::PrepareCleaning);
     assert!(!world.node().has_standby_agent());
 }
@@ -135,7 +133,7 @@ fn instances_that_need_no_agent_end_the_idle_one() {
     let noop =
         DeploymentSpec { image: None, deploy_interface: DeployInterface::Noop, ..deployment() };
     let mut adopted = inspected();
-    adopted.verb(ProvisionVerb::Adopt(Box::new(deployment()))).unwrap();
+    adopted.verb(Action::Adopt(deployment().into())).unwrap();
     let deployed = [noop, ramdisk()].map(|spec| {
         let mut world = provided();
         deploy(&mut world, spec);
@@ -175,13 +173,7 @@ fn idle_limit_powers_off_unless_a_plan_came_first() {
 fn soft_power_off_does_not_wait_for_an_idle_ramdisk() {
     let mut world = provided();
     let (node, target) = (world.subject, PowerTarget::SoftOff);
-    world.expect(CommandBody::SetPower {
-        node,
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: None,
-    });
+    world.expect(CommandBody::from(Order::new(node, Action::power(target))));
     assert!(is_powering_off(&world) && world.node().machine.idle.is_none());
 }
 
@@ -259,19 +251,19 @@ fn only_an_available_machine_may_boot_early() {
     assert!(world.node().has_standby_agent() && world.node().agent.is_some());
     world.settle();
 
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     world.begin(Step::PrepareImage);
     boot_early(&mut world, EarlyBoot::Started);
     assert_eq!(world.node().machine.early_boot, None);
     fail(&mut world);
     assert!(!is_powering_off(&world));
-    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
     assert_eq!(world.node().machine.early_boot, None, "the instance still runs");
 }
 
 #[test]
 fn early_boot_is_powered_off_after_a_failure_or_an_abort() {
-    for end in [fail, |world: &mut World| drop(world.verb(ProvisionVerb::Abort).unwrap())] {
+    for end in [fail, |world: &mut World| drop(world.verb(Action::Abort).unwrap())] {
         let mut world = World::available();
         deploy(&mut world, deployment());
         world.begin(Step::PrepareImage);
@@ -296,7 +288,7 @@ fn staged_image_is_recorded_until_the_next_deployment() {
 
 #[test]
 fn staging_that_fails_or_is_aborted_returns_to_available() {
-    for end in [fail, |world: &mut World| drop(world.verb(ProvisionVerb::Abort).unwrap())] {
+    for end in [fail, |world: &mut World| drop(world.verb(Action::Abort).unwrap())] {
         let mut world = World::available();
         stage(&mut world, deployment()).unwrap();
         world.begin(Step::WriteImage);

@@ -1,17 +1,20 @@
 //! A machine serves a tenant only when its disks hold no other tenant's data.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{FieldChange, ProvisionState, Step};
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::Part;
 use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
 
 use crate::node_record::observe;
+use crate::world::with;
 use crate::world::{World, deployment};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 /// Runs an order to its end, and returns whether it has erased all data.
-fn erases(world: &mut World, verb: ProvisionVerb) -> bool {
+fn erases(world: &mut World, verb: Action) -> bool {
     let before = world.history.len();
     world.verb(verb).unwrap();
     world.settle();
@@ -22,8 +25,8 @@ fn erases(world: &mut World, verb: ProvisionVerb) -> bool {
     })
 }
 
-fn deploy() -> ProvisionVerb {
-    ProvisionVerb::Deploy(Box::new(deployment()))
+fn deploy() -> Action {
+    Action::Deploy(deployment().into())
 }
 
 fn lease(world: &mut World, lessee: &str) {
@@ -36,16 +39,16 @@ fn one_owner_and_a_lessee_that_stays_pay_nothing() {
     world.update(FieldChange::Owner("ops".to_owned())).unwrap();
     for verb in [
         deploy(),
-        ProvisionVerb::Rebuild(None),
-        ProvisionVerb::Undeploy,
+        Action::Rebuild(DeployOrder::repeat()),
+        Action::Undeploy,
         deploy(),
-        ProvisionVerb::Undeploy,
+        Action::Undeploy,
     ] {
         assert!(!erases(&mut world, verb));
     }
     lease(&mut world, "a");
     assert!(erases(&mut world, deploy()), "the owner's data is not for a lessee");
-    assert!(!erases(&mut world, ProvisionVerb::Undeploy) && !erases(&mut world, deploy()));
+    assert!(!erases(&mut world, Action::Undeploy) && !erases(&mut world, deploy()));
 }
 
 #[test]
@@ -55,7 +58,7 @@ fn the_cleaning_or_else_the_next_deployment_erases_once() {
         lease(&mut world, "a");
         erases(&mut world, deploy());
         lease(&mut world, if changes_first { "b" } else { "a" });
-        assert_eq!(erases(&mut world, ProvisionVerb::Undeploy), changes_first);
+        assert_eq!(erases(&mut world, Action::Undeploy), changes_first);
         lease(&mut world, "b");
         assert_eq!(erases(&mut world, deploy()), !changes_first);
     }
@@ -67,8 +70,8 @@ fn project_of_an_instance_is_a_tenant() {
     let project = FieldChange::InstanceInfoKey("project_id".to_owned(), Some(json!("a")));
     world.update(project).unwrap();
     erases(&mut world, deploy());
-    assert!(!erases(&mut world, ProvisionVerb::Rebuild(None)));
-    assert!(erases(&mut world, ProvisionVerb::Undeploy));
+    assert!(!erases(&mut world, Action::Rebuild(DeployOrder::repeat())));
+    assert!(erases(&mut world, Action::Undeploy));
 }
 
 #[test]
@@ -78,33 +81,31 @@ fn rebuild_for_the_next_lessee_needs_a_hand_over() {
     erases(&mut world, deploy());
     let mut handed_over = world.clone();
     lease(&mut world, "b");
-    let mut reset = Terms::default();
-    reset.reset.extend([Part::ConfigDrive, Part::DeploySteps, Part::Options]);
-    let verb = ProvisionVerb::Rebuild(Some(Box::new(deployment())));
-    let order = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-    let refusal = world.send(order.with_terms(reset)).unwrap_err().to_string();
+    let reset = [Part::ConfigDrive, Part::DeploySteps, Part::Options].into();
+    let verb = Action::Rebuild(deployment().into());
+    let order = CommandBody::from(Order::new(world.subject, verb));
+    let refusal = world.send(with(order, |it| it.reset = reset)).unwrap_err().to_string();
     assert!(refusal.contains("--keep-system"), "{refusal}");
     let (nodes, lessee) = (vec![world.subject], Some("b".to_owned()));
     handed_over.expect(CommandBody::HandOverNodes { nodes, owner: None, lessee });
-    assert!(!erases(&mut handed_over, ProvisionVerb::Rebuild(None)));
+    assert!(!erases(&mut handed_over, Action::Rebuild(DeployOrder::repeat())));
 }
 
 #[test]
 fn system_that_was_adopted_for_a_lessee_opens_no_rebuild_to_the_owner() {
     let mut world = World::available();
     erases(&mut world, deploy());
-    erases(&mut world, ProvisionVerb::Undeploy);
+    erases(&mut world, Action::Undeploy);
     lease(&mut world, "a");
-    for verb in [ProvisionVerb::Manage, ProvisionVerb::Adopt(Box::new(deployment()))] {
+    for verb in [Action::Manage, Action::Adopt(deployment().into())] {
         world.verb(verb).unwrap();
         world.settle();
     }
     lease(&mut world, "");
-    let mut reset = Terms::default();
-    reset.reset.extend([Part::ConfigDrive, Part::DeploySteps, Part::Options]);
-    let verb = ProvisionVerb::Rebuild(Some(Box::new(deployment())));
-    let order = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-    let refusal = world.send(order.with_terms(reset)).unwrap_err().to_string();
+    let reset = [Part::ConfigDrive, Part::DeploySteps, Part::Options].into();
+    let verb = Action::Rebuild(deployment().into());
+    let order = CommandBody::from(Order::new(world.subject, verb));
+    let refusal = world.send(with(order, |it| it.reset = reset)).unwrap_err().to_string();
     assert!(refusal.contains("earlier tenant's data"), "{refusal}");
 }
 
@@ -114,7 +115,7 @@ fn node_without_automated_cleaning_is_never_erased() {
     world.update(FieldChange::AutomatedClean(Some(false))).unwrap();
     for lessee in ["a", "b"] {
         lease(&mut world, lessee);
-        assert!(!erases(&mut world, deploy()) && !erases(&mut world, ProvisionVerb::Undeploy));
+        assert!(!erases(&mut world, deploy()) && !erases(&mut world, Action::Undeploy));
     }
 }
 
@@ -132,7 +133,7 @@ fn lifted_protection_exposes_the_data_of_the_disks_last_tenant() {
         lease(&mut world, "a");
         assert!(erases(&mut world, deploy()));
         lease(&mut world, "");
-        assert!(erases(&mut world, ProvisionVerb::Undeploy));
+        assert!(erases(&mut world, Action::Undeploy));
         if is_lifted {
             protect(&mut world, None);
         }
@@ -148,12 +149,12 @@ fn data_that_was_not_cleaned_counts_again_after_the_next_cleaning() {
         lease(&mut world, "a");
         erases(&mut world, deploy());
         world.update(FieldChange::AutomatedClean(Some(false))).unwrap();
-        erases(&mut world, ProvisionVerb::Undeploy);
+        erases(&mut world, Action::Undeploy);
         world.update(FieldChange::AutomatedClean(None)).unwrap();
         if is_cleaned {
-            world.verb(ProvisionVerb::Manage).unwrap();
+            world.verb(Action::Manage).unwrap();
             world.settle();
-            erases(&mut world, ProvisionVerb::Provide);
+            erases(&mut world, Action::Provide);
         }
         lease(&mut world, "b");
         assert_eq!(erases(&mut world, deploy()), is_cleaned);
@@ -169,10 +170,9 @@ fn added_disk_is_the_owners_and_opens_no_rebuild_to_the_next_one() {
     observe(&mut world, Observation::UsedDiskAdded);
     world.settle();
     world.update(FieldChange::Owner("two".to_owned())).unwrap();
-    let mut reset = Terms::default();
-    reset.reset.extend([Part::ConfigDrive, Part::DeploySteps, Part::Options]);
-    let verb = ProvisionVerb::Rebuild(Some(Box::new(deployment())));
-    let order = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-    let refusal = world.send(order.with_terms(reset)).unwrap_err().to_string();
+    let reset = [Part::ConfigDrive, Part::DeploySteps, Part::Options].into();
+    let verb = Action::Rebuild(deployment().into());
+    let order = CommandBody::from(Order::new(world.subject, verb));
+    let refusal = world.send(with(order, |it| it.reset = reset)).unwrap_err().to_string();
     assert!(refusal.contains("earlier tenant's data"), "{refusal}");
 }

@@ -1,16 +1,19 @@
 //! Hand-overs, automatic lessees and a lessee's notes. The simulation searches the other rules.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
-use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::Part;
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::queries::access::{View, check_change, check_console, check_instance};
 
 use crate::handovers::{allocate, with_key};
 use crate::standby::deploy;
-use crate::world::{Outcome, World, deployment};
+use crate::world::with;
+use crate::world::{World, deployment};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 fn lease(world: &mut World, project: &str) {
     world.update(FieldChange::Lessee(project.to_owned())).unwrap();
@@ -33,19 +36,13 @@ fn update(world: &World, change: FieldChange) -> CommandBody {
     CommandBody::UpdateNode { node: world.subject, expected_version: None, changes: vec![change] }
 }
 
-fn send_with(world: &mut World, body: CommandBody, set: impl FnOnce(&mut Terms)) -> Outcome {
-    let mut terms = Terms::default();
-    set(&mut terms);
-    world.send(body.with_terms(terms))
-}
-
 fn send_as(world: &mut World, project: &str, body: CommandBody) -> Result<(), String> {
     check_change(Some(project), &world.state, world.subject, &body).map_err(|it| it.to_string())?;
-    world.expect(body.for_project(Some(project)));
+    world.send_as(Some(project), body).unwrap();
     Ok(())
 }
 
-fn run(world: &mut World, verb: ProvisionVerb) {
+fn run(world: &mut World, verb: Action) {
     world.verb(verb).unwrap();
     world.settle();
 }
@@ -78,16 +75,16 @@ fn enable_automatic_lessee(world: &mut World) {
 
 fn start_instance(world: &mut World, project: &str) {
     world.update(info("project_id", project)).unwrap();
-    run(world, ProvisionVerb::Deploy(Box::new(deployment())));
+    run(world, Action::Deploy(deployment().into()));
 }
 
 pub(crate) fn scenario() -> World {
     let mut world = running(with_key("blue", None));
     lease(&mut world, "red");
-    run(&mut world, ProvisionVerb::Rebuild(None));
+    run(&mut world, Action::Rebuild(DeployOrder::repeat()));
     world.expect(hand_over(&world, None, Some("red")));
     world.expect(hand_over(&world, Some("institute"), Some("")));
-    run(&mut world, ProvisionVerb::Undeploy);
+    run(&mut world, Action::Undeploy);
     enable_automatic_lessee(&mut world);
     start_instance(&mut world, "green");
     world
@@ -129,10 +126,9 @@ fn rebuild_between_two_leases_stays_the_last_lessees_unless_it_resets_the_drive(
         let mut world = running(with_key("blue", None));
         world.keep_disks();
         lease(&mut world, "");
-        let verb = ProvisionVerb::Rebuild(Some(Box::new(with_key(key, None))));
-        let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-        send_with(&mut world, body, |it| it.reset.extend(resets.then_some(Part::ConfigDrive)))
-            .unwrap();
+        let verb = Action::Rebuild(with_key(key, None).into());
+        let body = CommandBody::from(Order::new(world.subject, verb));
+        world.expect(with(body, |it| it.reset.0.extend(resets.then_some(Part::ConfigDrive))));
         world.settle();
         for project in ["red", "blue"] {
             lease(&mut world, project);
@@ -184,12 +180,9 @@ fn rebuild_that_inherits_the_arguments_of_a_step_stays_with_their_tenant() {
             running(DeploymentSpec { deploy_steps: vec![step.clone()], ..deployment() });
         world.keep_disks();
         lease(&mut world, "red");
-        let verb = ProvisionVerb::Rebuild(Some(Box::new(with_key("red", None))));
-        let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-        send_with(&mut world, body, |it| {
-            it.reset.extend(resets_steps.then_some(Part::DeploySteps))
-        })
-        .unwrap();
+        let verb = Action::Rebuild(with_key("red", None).into());
+        let body = CommandBody::from(Order::new(world.subject, verb));
+        world.expect(with(body, |it| it.reset.0.extend(resets_steps.then_some(Part::DeploySteps))));
         world.settle();
         assert_eq!(enters(&world, "red"), resets_steps);
     }
@@ -199,8 +192,8 @@ fn rebuild_that_inherits_the_arguments_of_a_step_stays_with_their_tenant() {
 fn value_that_is_sealed_again_or_sent_back_keeps_its_label() {
     let mut world = running(deployment());
     lease(&mut world, "red");
-    let resealed = update(&world, info("configdrive", "blue's, with a newer key"));
-    send_with(&mut world, resealed, |it| it.keeps_labels = true).unwrap();
+    let changes = vec![info("configdrive", "blue's, with a newer key")];
+    world.expect(CommandBody::ResealNode { node: world.subject, expected_version: None, changes });
     let mut whole = world.node().spec.instance_info.clone();
     whole.insert("display_name".to_owned(), "red-db".into());
     world.update(FieldChange::InstanceInfo(whole)).unwrap();
@@ -216,7 +209,7 @@ fn notes_of_a_lessee_end_with_it_and_replace_no_other_key() {
     let [taken, free] = ["rack", "ports"].map(|it| update(&world, note(it)));
     assert!(send_as(&mut world, "blue", taken).unwrap_err().contains("extra.rack"));
     send_as(&mut world, "blue", free).unwrap();
-    run(&mut world, ProvisionVerb::Undeploy);
+    run(&mut world, Action::Undeploy);
     assert_eq!(world.node().spec.extra.len(), 2);
     lease(&mut world, "");
     assert_eq!(Vec::from_iter(world.node().spec.extra.keys()), ["rack"]);
@@ -227,7 +220,7 @@ fn write_of_a_project_that_has_just_lost_the_node_is_refused() {
     let mut world = running(deployment());
     let late = update(&world, info("configdrive", "blue's too"));
     lease(&mut world, "red");
-    world.send(late.for_project(Some("blue"))).unwrap_err();
+    world.send_as(Some("blue"), late).unwrap_err();
 }
 
 #[test]
@@ -237,7 +230,7 @@ fn automatic_lessee_needs_its_setting_and_ends_with_the_deployment() {
         start_instance(&mut world, "red");
         assert_eq!(world.node().spec.lessee, lessee);
         assert_eq!(view(&world, "red").node().deployment.is_some(), lessee == "red");
-        run(&mut world, ProvisionVerb::Undeploy);
+        run(&mut world, Action::Undeploy);
         assert_eq!(world.node().spec.lessee, "");
         enable_automatic_lessee(&mut world);
     }
@@ -246,18 +239,17 @@ fn automatic_lessee_needs_its_setting_and_ends_with_the_deployment() {
 #[test]
 fn automatic_lease_outlasts_a_failed_adoption_and_a_corrected_lessee() {
     let mut world = World::available();
-    let body = update(&world, FieldChange::Lessee("red".to_owned()));
-    send_with(&mut world, body, |it| it.automatic_lessee = Some(true)).unwrap();
-    let adopt = ProvisionVerb::Adopt(Box::new(deployment()));
-    for verb in [ProvisionVerb::Manage, adopt.clone(), ProvisionVerb::Abort, ProvisionVerb::Manage]
-    {
+    let changes = vec![FieldChange::Lessee("red".to_owned()), FieldChange::AutomaticLessee(true)];
+    world.expect(CommandBody::UpdateNode { node: world.subject, expected_version: None, changes });
+    let adopt = Action::Adopt(deployment().into());
+    for verb in [Action::Manage, adopt.clone(), Action::Abort, Action::Manage] {
         world.verb(verb).unwrap();
     }
     run(&mut world, adopt);
     lease(&mut world, "blue");
     world.expect(hand_over(&world, None, Some("red")));
     assert!(world.state.has_automatic_lessee(world.node()));
-    run(&mut world, ProvisionVerb::Undeploy);
+    run(&mut world, Action::Undeploy);
     assert_eq!(world.node().spec.lessee, "");
 }
 
@@ -266,9 +258,9 @@ fn leftover_project_gets_no_lease_of_an_unrelated_deployment() {
     let mut world = World::available();
     enable_automatic_lessee(&mut world);
     world.update(info("project_id", "red")).unwrap();
-    let verb = ProvisionVerb::Deploy(Box::new(deployment()));
-    let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-    send_with(&mut world, body, |it| it.automatic_lessee = Some(false)).unwrap();
+    let verb = Action::Deploy(deployment().into());
+    let body = CommandBody::from(Order::new(world.subject, verb));
+    world.expect(body);
     world.settle();
     assert!(world.node().deployment.is_some());
     assert_eq!(world.node().spec.lessee, "");

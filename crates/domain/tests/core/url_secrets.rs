@@ -1,13 +1,14 @@
 //! The secrets of a machine's URLs.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{Step, StepReport};
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::url_secrets::Purpose;
 
 use crate::node_record::observe;
 use crate::standby::deploy;
 use crate::world::{World, deployment, ramdisk};
+use bessemer_domain::model::order::DeployOrder;
 
 fn record_secret(world: &mut World, secret: &str) {
     while world.node().claim.is_none() {
@@ -52,12 +53,12 @@ fn secret_survives_regeneration_and_a_reverted_rebuild() {
     let first = token(&world, Purpose::BootMedia);
     record_secret(&mut world, "again");
     for secret in ["second", "third"] {
-        world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+        world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
         record_secret(&mut world, secret);
         assert_ne!(token(&world, Purpose::BootMedia), first);
         world.report(StepReport::Failed { reason: "NOT_SERVED".into(), message: "no".into() });
     }
-    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(Action::Abort).unwrap();
     assert_eq!(token(&world, Purpose::BootMedia), first);
 }
 

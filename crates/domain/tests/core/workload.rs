@@ -1,15 +1,16 @@
 //! The work that a conductor starts and stops.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::model::node::{ManagementChange, NodeSpec, PowerTarget};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::process::admission::ConcurrencyLimits;
 use bessemer_domain::process::workload::{Difference, Workload};
 
 use uuid::Uuid;
 
 use crate::world::{World, deployment, node_id};
+use bessemer_domain::model::order::Order;
 
 fn workload(deploys: usize) -> Workload {
     let conductor = ConductorId::try_new("c1").unwrap();
@@ -32,10 +33,17 @@ fn lessees_of_one_owner_take_turns() {
             lessee: lessee.to_owned(),
             ..NodeSpec::default()
         });
-        world.expect(CommandBody::CreateNode { node, name: None, spec, ports: Vec::new() });
+        world.expect(CommandBody::CreateNode {
+            node,
+            name: None,
+            spec,
+            ports: Vec::new(),
+            has_system: false,
+            has_automatic_lessee: false,
+        });
         world.expect(CommandBody::MakeAvailable { node });
         world.subject = node;
-        world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+        world.verb(Action::Deploy(deployment().into())).unwrap();
         assert!(world.work());
         workload.reconsider(&world.state, node);
     }
@@ -48,15 +56,9 @@ fn request_waits_for_the_one_that_it_replaces_unless_that_is_soft() {
     let node = node_id();
     let medium = |url: Option<&str>| {
         let change = ManagementChange::VirtualMedia(url.map(str::to_owned));
-        CommandBody::SetManagement { node, expected_version: None, change }
+        CommandBody::from(Order::new(node, Action::Management(change)))
     };
-    let power = |target| CommandBody::SetPower {
-        node,
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: None,
-    };
+    let power = |target| CommandBody::from(Order::new(node, Action::power(target)));
     let attach = || medium(Some("http://red/live.iso"));
     for (first, later, waits) in [
         (attach(), vec![medium(None)], true),

@@ -1,10 +1,10 @@
 //! The shared fixture of the core's tests: a single-member cluster that a test drives step by step.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::conductor::Registration;
 use bessemer_domain::model::ids::{
     ClusterId, CommandId, ConductorId, Incarnation, NodeId, NodeName,
 };
+use bessemer_domain::model::node::Verb;
 use bessemer_domain::model::node::{
     BootcOptions, DeployInterface, DeploymentSpec, DiskFormat, FieldChange, Firmware,
     FirmwareComponent, ImageDownloadSource, ImageInput, ImageSpec, InstallReport, Installation,
@@ -13,8 +13,14 @@ use bessemer_domain::model::node::{
     StepReport, StepResult, WriteReport,
 };
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::Order;
+use bessemer_domain::model::order::{Conditions, DeployOrder};
+use bessemer_domain::model::rollout::RolloutWork;
 use bessemer_domain::queries::effects::{Effect, effect};
-use bessemer_domain::{Command, CommandBody, Event, FeatureLevel, SealedEvent, State, Timestamp};
+use bessemer_domain::{
+    Command, CommandBody, ErrorKind, Event, FeatureLevel, Invalid, SealedEvent, State, Timestamp,
+};
 use uuid::Uuid;
 
 /// A command's outcome, with only the kind of an error, on which tests match.
@@ -53,6 +59,8 @@ impl World {
             name: Some(NodeName::try_new("n1").unwrap()),
             spec: Box::new(NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() }),
             ports: Vec::new(),
+            has_system: false,
+            has_automatic_lessee: false,
         });
         world
     }
@@ -73,10 +81,12 @@ impl World {
             name: None,
             spec: Box::new(spec),
             ports: Vec::new(),
+            has_system: false,
+            has_automatic_lessee: false,
         });
-        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(Action::Manage).unwrap();
         world.settle();
-        world.verb(ProvisionVerb::Provide).unwrap();
+        world.verb(Action::Provide).unwrap();
         world
     }
 
@@ -96,13 +106,7 @@ impl World {
     pub(crate) fn record(&mut self, facts: Vec<MachineFact>) {
         let node = self.subject;
         let target = PowerTarget::Reboot;
-        self.expect(CommandBody::SetPower {
-            node,
-            expected_version: None,
-            target,
-            limit_seconds: None,
-            boot_device: None,
-        });
+        self.expect(CommandBody::from(Order::new(node, Action::power(target))));
         assert!(self.work());
         self.expect(CommandBody::RecordMachine { node, epoch: self.node().epoch(), facts });
         self.settle();
@@ -111,9 +115,9 @@ impl World {
     /// A cluster whose node is `available`.
     pub(crate) fn available() -> Self {
         let mut world = Self::new();
-        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(Action::Manage).unwrap();
         world.settle();
-        world.verb(ProvisionVerb::Provide).unwrap();
+        world.verb(Action::Provide).unwrap();
         world.settle();
         assert_eq!(world.node().provision.state, ProvisionState::Available);
         world
@@ -122,11 +126,7 @@ impl World {
     /// A cluster whose `available` node has nobody's data on its disks.
     pub(crate) fn erased() -> Self {
         let mut world = Self::new();
-        for verb in [
-            ProvisionVerb::Manage,
-            ProvisionVerb::Clean(vec![Step::EraseDevices]),
-            ProvisionVerb::Provide,
-        ] {
+        for verb in [Action::Manage, Action::Clean(vec![Step::EraseDevices]), Action::Provide] {
             world.verb(verb).unwrap();
             world.settle();
         }
@@ -141,7 +141,7 @@ impl World {
     /// A cluster whose node has just been requested to deploy.
     pub(crate) fn deploying(deployment: DeploymentSpec) -> Self {
         let mut world = Self::available();
-        world.verb(ProvisionVerb::Deploy(Box::new(deployment))).unwrap();
+        world.verb(Action::Deploy(deployment.into())).unwrap();
         world
     }
 
@@ -170,13 +170,31 @@ impl World {
     }
 
     pub(crate) fn send(&mut self, body: CommandBody) -> Outcome {
+        self.send_as(None, body)
+    }
+
+    /// Sends the command of a caller with this project.
+    pub(crate) fn send_as(&mut self, project: Option<&str>, body: CommandBody) -> Outcome {
         self.sequence += 1;
-        self.apply(Command::new(
-            CommandId::new(Uuid::from_u128(self.sequence)),
-            "test",
-            Timestamp::from_micros(u64::try_from(self.sequence).unwrap() * 1_000_000),
-            body,
-        ))
+        let command = self.command(project, body).map_err(ErrorKind::Invalid)?;
+        self.apply(command)
+    }
+
+    /// The command that a member would make now. It completes a rebuild.
+    pub(crate) fn command(
+        &self,
+        project: Option<&str>,
+        mut body: CommandBody,
+    ) -> Result<Command, Invalid> {
+        if let CommandBody::Order(order) = &mut body
+            && let (Some(node), Action::Rebuild(rebuild)) =
+                (self.state.node(order.node), &mut order.action)
+        {
+            self.state.complete_rebuild(node, project, rebuild)?;
+        }
+        let id = CommandId::new(Uuid::from_u128(self.sequence));
+        let at = Timestamp::from_micros(u64::try_from(self.sequence).unwrap() * 1_000_000);
+        Ok(Command { project: project.map(str::to_owned), ..Command::new(id, "test", at, body) })
     }
 
     pub(crate) fn apply(&mut self, command: Command) -> Outcome {
@@ -197,8 +215,8 @@ impl World {
         }
     }
 
-    pub(crate) fn verb(&mut self, verb: ProvisionVerb) -> Outcome {
-        self.send(CommandBody::Provision { node: self.subject, expected_version: None, verb })
+    pub(crate) fn verb(&mut self, verb: Action) -> Outcome {
+        self.send(CommandBody::from(Order::new(self.subject, verb)))
     }
 
     pub(crate) fn node(&self) -> &Node {
@@ -318,6 +336,7 @@ pub(crate) fn deployment() -> DeploymentSpec {
         network_boot: None,
         installation: None,
         boot_timeout_seconds: None,
+        has_exact_boot_timeout: false,
     }
 }
 
@@ -502,4 +521,23 @@ pub(crate) fn inventory(disk_bytes: u64) -> Inventory {
         ..Default::default()
     };
     Inventory { disks: vec![disk], ..Inventory::default() }
+}
+
+/// The order after a change to its deployment.
+pub(crate) fn with(mut body: CommandBody, change: impl FnOnce(&mut DeployOrder)) -> CommandBody {
+    change(body.deployment_mut().unwrap());
+    body
+}
+
+/// The order after a change to its conditions.
+pub(crate) fn only_if(mut body: CommandBody, change: impl FnOnce(&mut Conditions)) -> CommandBody {
+    let CommandBody::Order(order) = &mut body else { panic!("{body:?} is no order") };
+    change(&mut order.conditions);
+    body
+}
+
+/// The work of a rollout with this verb.
+pub(crate) fn work(verb: Verb, deployment: DeploymentSpec) -> RolloutWork {
+    let work = if verb == Verb::Rebuild { RolloutWork::Rebuild } else { RolloutWork::Deploy };
+    work(deployment.into())
 }

@@ -153,14 +153,8 @@ pub(super) fn fill(
     )]))?;
     if !changes.is_empty() {
         let body = CommandBody::ChangeSite { changes };
-        let (outcome, events) = state.apply(&Command {
-            id: CommandId::new(Uuid::new_v4()),
-            fingerprint: 0,
-            actor: actor.to_owned(),
-            at: now(),
-            first_sent_at: None,
-            body,
-        });
+        let command = Command::new(CommandId::new(Uuid::new_v4()), actor, now(), body);
+        let (outcome, events) = state.apply(&command);
         outcome.map_err(|rejection| OpenError::Config { reason: rejection.to_string() })?;
         store.add(events)?;
     }

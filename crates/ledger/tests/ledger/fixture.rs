@@ -48,6 +48,8 @@ pub(crate) fn create_node(n: u128) -> Command {
         name: None,
         spec: Box::new(spec),
         ports: Vec::new(),
+        has_system: false,
+        has_automatic_lessee: false,
     })
 }
 

@@ -53,8 +53,12 @@ pub(crate) async fn run(api: Arc<Api>) {
 
 /// Skips a node that cannot be read, with the cause. Its update would fail the same way.
 async fn read(api: &Api, turn @ (rollout, node): (RolloutId, NodeId)) -> (RolloutId, NodeId) {
-    let is_due =
-        |state: &State| state.rollout_turns(rollout).is_some_and(|it| it.unread.contains(&node));
+    let is_due = |state: &State| {
+        state
+            .rollout(rollout)
+            .and_then(|it| it.turns.as_ref())
+            .is_some_and(|it| it.unread.contains(&node))
+    };
     let deadline = Instant::now() + RETRY_TIME;
     while let Err(error) = attempt(api, node).await {
         if !api.look(Freshness::Latest, is_due).await.unwrap_or(false) {

@@ -158,7 +158,7 @@ impl Api {
 
     /// The command as it enters the log: checked, and with its secrets sealed.
     pub(super) fn sealed(&self, caller: Caller, mut body: CommandBody) -> Result<Command, Invalid> {
-        mask::check_no_login(body.order())?;
+        mask::check_no_login(&body)?;
         let stored = |id| self.ledger.look(|state| Some(Arc::clone(&state.node(id)?.spec)));
         bessemer_secrets::check_pull_secrets(&body, stored)?;
         self.check_no_sealed_text(&mut body)?;

@@ -77,8 +77,8 @@ impl Caller {
 
     /// Builds the command, with the current time.
     pub(crate) fn command(self, body: CommandBody) -> Command {
-        let Self { actor, command_id: id, fingerprint, first_sent_at, .. } = self;
-        Command { id, fingerprint, actor, at: now(), first_sent_at, body }
+        let Self { actor, project, command_id: id, fingerprint, first_sent_at, .. } = self;
+        Command { id, fingerprint, actor, project, at: now(), first_sent_at, body }
     }
 }
 
@@ -93,38 +93,31 @@ pub(crate) struct Requester {
     /// The command id is derived from the request's content, so no fingerprint is needed. The
     /// message may then differ between attempts, because it can depend on the state.
     pub(crate) has_derived_id: bool,
-    /// The client retries a refusal for ever, as Metal3 does. A well-formed deployment is then
-    /// accepted as given, and fails before the machine is touched.
-    pub(crate) expects_ironic: bool,
     /// The client's own span, from `traceparent`.
     pub(crate) span: Option<Trace>,
 }
 
 impl Requester {
     pub(crate) const fn new(who: Who) -> Self {
-        Self {
-            who,
-            token: None,
-            retry_delay: None,
-            has_derived_id: false,
-            expects_ironic: false,
-            span: None,
-        }
+        Self { who, token: None, retry_delay: None, has_derived_id: false, span: None }
     }
 
-    /// Takes the command id out of a mutation. `operation` is part of the stored fingerprint, and
+    /// The caller of a request whose command id is derived from its content.
+    pub(crate) fn caller(&self, command_id: &str) -> Result<Caller, Invalid> {
+        let first_sent_at = self.retry_delay.as_deref().map(first_sent_at).transpose()?;
+        Ok(Caller { first_sent_at, span: self.span, ..Caller::of(&self.who, command_id)? })
+    }
+
+    /// Takes the command id out of a mutation. `rpc` is part of the stored fingerprint, and
     /// must never change.
     pub(crate) fn identify<M: Mutation>(
         &self,
-        operation: &'static str,
+        rpc: &'static str,
         mut message: M,
     ) -> Result<(Caller, M), Invalid> {
-        let first_sent_at = self.retry_delay.as_deref().map(first_sent_at).transpose()?;
-        let command_id = std::mem::take(message.command_id());
-        let mut caller =
-            Caller { first_sent_at, span: self.span, ..Caller::of(&self.who, &command_id)? };
+        let mut caller = self.caller(&std::mem::take(message.command_id()))?;
         if caller.fingerprint != 0 && !self.has_derived_id {
-            caller.fingerprint = fingerprint(operation, &message);
+            caller.fingerprint = fingerprint(rpc, &message);
         }
         Ok((caller, message))
     }
@@ -184,11 +177,11 @@ fn of_rollout(spec: &mut Option<v1::RolloutSpec>) -> Vec<&mut Struct> {
 /// Deterministic across members and attempts, because messages have no unordered maps. The
 /// fingerprint is stored, so it excludes secrets: requests that differ only in secrets count as the
 /// same.
-fn fingerprint<M: Mutation>(operation: &str, message: &M) -> u64 {
+fn fingerprint<M: Mutation>(rpc: &str, message: &M) -> u64 {
     let mut message = message.clone();
     secret_objects(&mut message).into_iter().for_each(hide_secrets);
     let mut hasher = Sha256::new();
-    hasher.update(operation);
+    hasher.update(rpc);
     hasher.update([0]);
     hasher.update(message.encode_to_vec());
     let digest: [u8; 32] = hasher.finalize().into();

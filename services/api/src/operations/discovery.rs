@@ -55,6 +55,8 @@ impl Api {
             name: None,
             spec: Box::new(spec),
             ports: addresses.iter().map(|it| (PortId::new(Uuid::now_v7()), *it)).collect(),
+            has_system: false,
+            has_automatic_lessee: false,
         };
         let caller = Caller::once(ACTOR.to_owned());
         match self.submit(caller, body).await {

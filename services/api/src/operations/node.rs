@@ -10,7 +10,8 @@ mod firmware;
 mod hand_over;
 mod list;
 pub(crate) mod mistakes;
-pub(super) mod order;
+pub(crate) mod order;
+pub(super) mod order_message;
 mod past;
 mod preview;
 mod read;
@@ -19,14 +20,12 @@ mod update;
 mod vif;
 mod watch;
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{CommandId, NodeId};
 use bessemer_domain::model::node::{ManagementChange, Node};
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::order::{Action, Order};
 use bessemer_domain::queries::warnings::of_order;
-use bessemer_domain::{CommandBody, RequestError, State, Subject};
+use bessemer_domain::{CommandBody, Invalid, RequestError, State, Subject};
 use bessemer_proto::v1;
-use bessemer_proto::v1::node_order::Action;
 use bessemer_wire::node;
 
 pub(super) use self::list::history_id;
@@ -63,7 +62,7 @@ impl Api {
         requester: &Requester,
         request: v1::NodeVerbRequest,
     ) -> Result<v1::Node, RequestError> {
-        self.verb("manage_node", requester, request, ProvisionVerb::Manage).await
+        self.verb("manage_node", requester, request, Action::Manage).await
     }
 
     pub(crate) async fn inspect_node(
@@ -71,16 +70,7 @@ impl Api {
         requester: &Requester,
         request: v1::NodeVerbRequest,
     ) -> Result<v1::Node, RequestError> {
-        self.verb("inspect_node", requester, request, ProvisionVerb::Inspect).await
-    }
-
-    pub(crate) async fn clean_node(
-        &self,
-        requester: &Requester,
-        request: v1::CleanNodeRequest,
-    ) -> Result<v1::Node, RequestError> {
-        let (caller, request) = requester.identify("clean_node", request)?;
-        self.order(requester, caller, Action::Clean(request), Terms::default()).await
+        self.verb("inspect_node", requester, request, Action::Inspect).await
     }
 
     pub(crate) async fn provide_node(
@@ -88,7 +78,7 @@ impl Api {
         requester: &Requester,
         request: v1::NodeVerbRequest,
     ) -> Result<v1::Node, RequestError> {
-        self.verb("provide_node", requester, request, ProvisionVerb::Provide).await
+        self.verb("provide_node", requester, request, Action::Provide).await
     }
 
     pub(crate) async fn reset_observed_node(
@@ -113,7 +103,7 @@ impl Api {
     ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("make_node_available", request)?;
         if request.version != 0 {
-            return Err(bessemer_domain::Invalid::new(
+            return Err(Invalid::new(
                 "version",
                 &request.version.to_string(),
                 "is not taken by MakeNodeAvailable; leave it out",
@@ -133,7 +123,7 @@ impl Api {
         requester: &Requester,
         request: v1::NodeVerbRequest,
     ) -> Result<v1::Node, RequestError> {
-        self.verb("undeploy_node", requester, request, ProvisionVerb::Undeploy).await
+        self.verb("undeploy_node", requester, request, Action::Undeploy).await
     }
 
     pub(crate) async fn abort_node(
@@ -141,7 +131,7 @@ impl Api {
         requester: &Requester,
         request: v1::NodeVerbRequest,
     ) -> Result<v1::Node, RequestError> {
-        self.verb("abort_node", requester, request, ProvisionVerb::Abort).await
+        self.verb("abort_node", requester, request, Action::Abort).await
     }
 
     pub(crate) async fn rescue_node(
@@ -153,7 +143,7 @@ impl Api {
         let password = std::mem::take(&mut request.rescue_password);
         let (caller, request) = requester.identify("rescue_node", request)?;
         let password_hash = rescue::hash(password).await?;
-        let verb = ProvisionVerb::Rescue { password_hash };
+        let verb = Action::Rescue { password_hash };
         self.start(requester, caller, &request.node, request.version, verb).await
     }
 
@@ -162,16 +152,7 @@ impl Api {
         requester: &Requester,
         request: v1::NodeVerbRequest,
     ) -> Result<v1::Node, RequestError> {
-        self.verb("unrescue_node", requester, request, ProvisionVerb::Unrescue).await
-    }
-
-    pub(crate) async fn service_node(
-        &self,
-        requester: &Requester,
-        request: v1::ServiceNodeRequest,
-    ) -> Result<v1::Node, RequestError> {
-        let (caller, request) = requester.identify("service_node", request)?;
-        self.order(requester, caller, Action::Service(request), Terms::default()).await
+        self.verb("unrescue_node", requester, request, Action::Unrescue).await
     }
 
     pub(crate) async fn unhold_node(
@@ -179,7 +160,7 @@ impl Api {
         requester: &Requester,
         request: v1::NodeVerbRequest,
     ) -> Result<v1::Node, RequestError> {
-        self.verb("unhold_node", requester, request, ProvisionVerb::Unhold).await
+        self.verb("unhold_node", requester, request, Action::Unhold).await
     }
 
     pub(crate) async fn set_node_power(
@@ -190,7 +171,7 @@ impl Api {
         let (caller, request) = requester.identify("set_node_power", request)?;
         let body = |state: &State, node| {
             order::check_holder(state, node)?;
-            Ok(order::power(node, &request)?)
+            Ok(power(node, &request)?)
         };
         self.order_node(requester, caller, &request.node, body).await
     }
@@ -203,7 +184,7 @@ impl Api {
         request: v1::SetNodePowerRequest,
     ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify("set_node_power", request)?;
-        let body = |_: &State, node| Ok(order::power(node, &request)?);
+        let body = |_: &State, node| Ok(power(node, &request)?);
         self.order_node(requester, caller, &request.node, body).await
     }
 
@@ -271,7 +252,7 @@ impl Api {
         operation: &'static str,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-        verb: ProvisionVerb,
+        verb: Action,
     ) -> Result<v1::Node, RequestError> {
         let (caller, request) = requester.identify(operation, request)?;
         self.start(requester, caller, &request.node, request.version, verb).await
@@ -283,17 +264,16 @@ impl Api {
         caller: Caller,
         node: &str,
         version: u64,
-        verb: ProvisionVerb,
+        verb: Action,
     ) -> Result<v1::Node, RequestError> {
         let expected_version = expected(version);
         let mut warnings = Vec::new();
         let body = |state: &State, node| {
-            let body = CommandBody::Provision { node, expected_version, verb };
             if let Some(node) = state.node(node) {
-                warnings = of_order(state, node, &body);
+                warnings = of_order(state, node, &verb);
                 warnings.extend(mistakes::of_node(requester.who.project(), state, node, &[]));
             }
-            Ok(body)
+            Ok(Order::new(node, verb).at_version(expected_version).into())
         };
         let node = self.order_node(requester, caller, node, body).await?;
         Ok(order::with_warnings(node, warnings))
@@ -308,8 +288,9 @@ impl Api {
         change: ManagementChange,
     ) -> Result<v1::Node, RequestError> {
         let expected_version = expected(version);
-        let body =
-            |_: &State, node| Ok(CommandBody::SetManagement { node, expected_version, change });
+        let body = |_: &State, node| {
+            Ok(Order::new(node, Action::Management(change)).at_version(expected_version).into())
+        };
         self.order_node(requester, caller, node, body).await
     }
 
@@ -376,7 +357,6 @@ impl Api {
             };
             let body = body(state, node)?;
             project::check_change(caller.project.as_deref(), state, node, &body)?;
-            let body = body.for_project(caller.project.as_deref());
             Ok::<_, RequestError>((node, Some(body)))
         });
         let (node, body) = decided.await??;
@@ -416,4 +396,10 @@ impl Api {
 
 fn known(state: &State, node: NodeId) -> Result<&Node, RequestError> {
     state.node(node).ok_or_else(|| RequestError::not_found("node", &node.to_string()))
+}
+
+fn power(node: NodeId, request: &v1::SetNodePowerRequest) -> Result<CommandBody, Invalid> {
+    Ok(Order::new(node, order_message::power(request)?)
+        .at_version(expected(request.version))
+        .into())
 }

@@ -21,7 +21,7 @@ impl RequestSpan {
     pub(super) fn start(command: &Command, link: Option<Trace>) -> Self {
         Self {
             command_id: command.id,
-            name: command.body.order().name(),
+            name: command.body.name(),
             started_at: command.at.into(),
             link,
         }

@@ -1,11 +1,10 @@
 //! Seals all stored secrets with the newest key.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
     DriveHolder, FieldChange, JsonMap, Node, StoredRequest, read_private_property,
 };
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::order::{Action, Order};
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
@@ -130,8 +129,9 @@ impl Api {
             seal_stored_drive(keys, &mut sealed)?;
         }
         if sealed != *body {
-            let terms = Terms { keeps_labels: true, ..Terms::default() };
-            let sealed = sealed.with_terms(terms);
+            if let CommandBody::UpdateNode { node, expected_version, changes } = sealed {
+                sealed = CommandBody::ResealNode { node, expected_version, changes };
+            }
             self.commit(vec![Caller::once(actor.to_owned()).command(sealed)]).await?;
         }
         Ok(())
@@ -226,6 +226,6 @@ fn rewrites(state: &State, scope: Scope, seals_drives: bool) -> [Vec<(String, Co
 /// The steps of the running plan, which cannot be sealed again, as a command for [`is_sealed`].
 fn running_steps(node: &Node) -> CommandBody {
     let planned = node.current_step().into_iter().flat_map(|(plan, ..)| &plan.steps);
-    let verb = ProvisionVerb::Service(planned.filter_map(|it| it.step.asked()).cloned().collect());
-    CommandBody::Provision { node: node.id, expected_version: None, verb }
+    let verb = Action::Service(planned.filter_map(|it| it.step.asked()).cloned().collect());
+    Order::new(node.id, verb).into()
 }

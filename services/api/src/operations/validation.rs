@@ -7,23 +7,22 @@ use std::fmt;
 use bessemer_domain::machine::rules::identity::check_bmc;
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, HardwareType, Node, NodeSpec, glance_image, key_problems,
+    DeployInterface, DeploymentSpec, HardwareType, ImageInput, Node, NodeSpec, glance_image,
+    key_problems,
 };
-use bessemer_domain::model::order::ImageRequest;
+use bessemer_domain::model::order::{DeploymentInput, Origin};
 use bessemer_domain::queries::access::{View, check_granted};
 use bessemer_domain::queries::{disks, readiness};
 use bessemer_domain::{Invalid, Reason, RequestError, State};
 use bessemer_hardware::HardwareError;
-use bessemer_proto::v1;
 use bessemer_runtime::deadline;
 use bessemer_secrets::{KeyRing, opened_drive};
-use bessemer_wire::{deployment, redact};
+use bessemer_wire::redact;
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
-use crate::operations::deployment::pipeline::{Checked, Purpose};
-
-use crate::operations::instance_info::{Malformed, described_deployment, describes_deployment};
+use crate::operations::deployment::facts::Found;
+use crate::operations::instance_info::{Malformed, described_deployment};
 
 /// An interface and its validation result.
 pub(crate) type Verdict = (&'static str, Result<(), Obstacles>);
@@ -58,6 +57,14 @@ pub(crate) enum Obstacle {
 #[derive(Debug)]
 pub(crate) struct Obstacles(Vec<Obstacle>);
 
+impl Obstacles {
+    /// Only those in the node's settings, which is all that Ironic checks of a new node.
+    pub(crate) fn of_settings(mut self) -> Result<(), Self> {
+        self.0.retain(|obstacle| !matches!(obstacle, Obstacle::PowerUnknown));
+        if self.0.is_empty() { Ok(()) } else { Err(self) }
+    }
+}
+
 impl fmt::Display for Obstacles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut texts: Vec<_> = self.0.iter().map(Obstacle::to_string).collect();
@@ -74,18 +81,21 @@ impl Api {
         requester: &Requester,
         state: &State,
         node: &Node,
-        given: Option<&v1::DeploymentSpec>,
+        parsed: Option<Result<DeploymentInput, Invalid>>,
     ) -> Vec<Verdict> {
+        let given = parsed.as_ref().and_then(|parsed| parsed.as_ref().ok());
         let view = View::new(requester.who.project(), state, node);
         let node = &*view.node_with_settings();
-        let deploy = match requested(self.keys.as_ref(), node, given) {
+        let deploy = match requested(self.keys.as_ref(), node, parsed.clone()) {
             None => Err(Obstacle::NoDeployment),
             Some(Err(problem)) => Err(problem),
-            Some(Ok(spec)) => self.check_requested(requester, state, node, spec).await,
+            Some(Ok((input, origin))) => {
+                self.check_requested(requester, state, node, &input, origin).await
+            }
         };
         let keys = key_problems(&node.spec);
         let boots_nothing =
-            given.is_some_and(|given| given.deploy_interface == DeployInterface::Fake.as_str());
+            given.is_some_and(|given| given.interface == Some(DeployInterface::Fake));
         let verdict = |interface: &'static str, results: Vec<Result<(), Obstacle>>| {
             let keys = keys.iter().filter(|it| it.interface == interface);
             let keys =
@@ -104,7 +114,7 @@ impl Api {
                 verdict("deploy", vec![settings(node, given), deploy]),
                 verdict("inspect", vec![driven(state, node)]),
                 verdict("management", vec![driven(state, node)]),
-                verdict("power", vec![own_bmc(state, node), power(node, requester.expects_ironic)]),
+                verdict("power", vec![own_bmc(state, node), power(node)]),
             ];
         if node.spec.network_backend().is_some() {
             let hidden = || Err(Obstacle::EarlierSystem);
@@ -117,16 +127,18 @@ impl Api {
     /// The errors in a node's settings. Unlike [`Self::verdicts`], ignores setup that is merely
     /// incomplete.
     pub(crate) fn problems(&self, state: &State, node: &Node) -> Vec<String> {
-        let described =
-            describes_deployment(node).then(|| described_deployment(self.keys.as_ref(), node));
+        let described = node
+            .spec
+            .describes_deployment()
+            .then(|| described_deployment(self.keys.as_ref(), node));
         let deploy = described.map(|given| {
             let given = without_glance_layout(given?);
             // A list of all nodes does not query the caches.
-
-            if given.image.as_ref().is_some_and(|it| ImageRequest::is_prepared(&it.source)) {
+            if given.image().is_some_and(ImageInput::is_prepared) {
                 return Ok(());
             }
-            let spec = self.check_resolved(state, Purpose::Deploy(node), &given)?;
+            let spec = self.site_facts().check_for_node(state, node, &given, Origin::Caller)?;
+            self.check_deployment_enabled(&spec)?;
             check_accepted(state, node, &spec)?;
             self.preflight(state, node, &spec, None).map_err(Obstacle::Problem)
         });
@@ -150,13 +162,16 @@ impl Api {
         requester: &Requester,
         state: &State,
         node: &Node,
-        given: v1::DeploymentSpec,
+        input: &DeploymentInput,
+        origin: Origin,
     ) -> Result<(), Obstacle> {
-        let checked = self.check_request(requester, state, Purpose::Deploy(node), given);
-        let checked = deadline::scope(deadline::BRIEF, checked).await;
-        let Checked { spec, image, .. } = checked?;
-        check_accepted(state, node, &spec)?;
         let project = requester.who.project();
+        let found =
+            deadline::scope(deadline::BRIEF, self.look_up(project, input, Some(node), origin));
+        let Found { facts, image, .. } = found.await?;
+        let spec = facts.check_for_node(state, node, input, origin)?;
+        self.check_deployment_enabled(&spec)?;
+        check_accepted(state, node, &spec)?;
         check_granted(project, state, node, &spec).map_err(RequestError::from)?;
         let image = match image {
             Some(image) => Some(image),
@@ -186,7 +201,7 @@ fn check_accepted(state: &State, node: &Node, spec: &DeploymentSpec) -> Result<(
 
 /// The node's own boot settings, disk policy and root device hints, unless a given deployment has
 /// hints instead.
-fn settings(node: &Node, given: Option<&v1::DeploymentSpec>) -> Result<(), Obstacle> {
+fn settings(node: &Node, given: Option<&DeploymentInput>) -> Result<(), Obstacle> {
     let has_own_hints = given.is_some_and(|given| !given.root_device.is_empty());
     let deployment = if has_own_hints { Ok(()) } else { readiness::check_deployment(node, None) };
     deployment.and_then(|()| readiness::check_disks(node)).map_err(Obstacle::Problem)
@@ -212,30 +227,38 @@ fn driven(state: &State, node: &Node) -> Result<(), Obstacle> {
 fn requested(
     keys: Option<&KeyRing>,
     node: &Node,
-    given: Option<&v1::DeploymentSpec>,
-) -> Option<Result<v1::DeploymentSpec, Obstacle>> {
+    given: Option<Result<DeploymentInput, Invalid>>,
+) -> Option<Result<(DeploymentInput, Origin), Obstacle>> {
     match (given, &node.deployment) {
-        (Some(given), _) => Some(Ok(given.clone())),
-        (None, Some(held)) if !describes_deployment(node) => {
+        (Some(given), _) => {
+            Some(given.map(|input| (input, Origin::Caller)).map_err(Obstacle::from))
+        }
+        (None, Some(held)) if !node.spec.describes_deployment() => {
             let mut asked = held.asked();
             let opened = asked.config_drive.take().map(|it| opened_drive(keys, &it)).transpose();
             let opened = opened.map_err(|it| Invalid::new("config_drive", "", it.to_string()));
             Some(opened.map_err(Obstacle::from).map(|drive| {
                 asked.config_drive = drive;
-                deployment::spec_to_proto(&asked)
+                (DeploymentInput::from(&asked), Origin::Caller)
             }))
         }
         (None, None) if node.spec.instance_info.is_empty() => None,
-        (None, _) => Some(described_deployment(keys, node).map_err(Obstacle::from)),
+        (None, _) => {
+            let origin = Origin::Instance { has_its_drive: true };
+            Some(
+                described_deployment(keys, node)
+                    .map(|input| (input, origin))
+                    .map_err(Obstacle::from),
+            )
+        }
     }
 }
 
 /// Only Glance knows whether one of its images takes a partition layout, and a list of all nodes
 /// does not ask it.
-fn without_glance_layout(mut spec: v1::DeploymentSpec) -> v1::DeploymentSpec {
+fn without_glance_layout(mut spec: DeploymentInput) -> DeploymentInput {
     if spec
-        .image
-        .as_ref()
+        .image()
         .is_some_and(|image| image.image_type.is_empty() && glance_image(&image.source).is_some())
     {
         spec.partitions = None;
@@ -243,8 +266,8 @@ fn without_glance_layout(mut spec: v1::DeploymentSpec) -> v1::DeploymentSpec {
     spec
 }
 
-/// Whether the power was ever read. Ironic only checks the keys of a new node.
-fn power(node: &Node, expects_ironic: bool) -> Result<(), Obstacle> {
+/// Whether the power was ever read.
+fn power(node: &Node) -> Result<(), Obstacle> {
     if node.power.state.is_some() {
         return Ok(());
     }
@@ -252,7 +275,7 @@ fn power(node: &Node, expects_ironic: bool) -> Result<(), Obstacle> {
         return Err(Obstacle::LastError(error.clone()));
     }
     check_address(&node.spec)?;
-    if expects_ironic { Ok(()) } else { Err(Obstacle::PowerUnknown) }
+    Err(Obstacle::PowerUnknown)
 }
 
 /// Parses the BMC's keys as a conductor does.

@@ -80,12 +80,7 @@ impl RequestContext {
     }
 
     pub(super) fn requester(&self) -> Requester {
-        Requester {
-            has_derived_id: true,
-            expects_ironic: true,
-            span: self.span,
-            ..Requester::new(self.who.clone())
-        }
+        Requester { has_derived_id: true, span: self.span, ..Requester::new(self.who.clone()) }
     }
 
     /// Derives the command id, which is the same for a retry with the same request id, and empty

@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{CommandId, ConductorId, NodeId, NodeName};
 use bessemer_domain::model::node::{NodeSpec, PowerState, StepReport, StepResult};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{Command, CommandBody, Outcome, Timestamp};
 use bessemer_proto::v1;
 use futures::future::join_all;
 use uuid::Uuid;
 
 use crate::member::{CONDUCTOR, Running, command_id, id_of, new_node, refusal, verb};
+use bessemer_domain::model::order::Order;
 
 const MACHINES: usize = 1000;
 
@@ -39,17 +40,24 @@ fn life(api: &Running, number: usize) -> Vec<CommandBody> {
         ..NodeSpec::default()
     };
     let name = Some(NodeName::try_new(&format!("n{number}")).unwrap());
-    let provision = |verb| CommandBody::Provision { node, expected_version: None, verb };
+    let provision = |verb| CommandBody::from(Order::new(node, verb));
     let plan = plan_of(number);
     let report = |report| CommandBody::ReportStep { node, epoch: 1, plan, index: 0, report };
     let conductor = ConductorId::try_new(CONDUCTOR).unwrap();
     vec![
-        CommandBody::CreateNode { node, name, spec: Box::new(spec), ports: Vec::new() },
-        provision(ProvisionVerb::Manage),
+        CommandBody::CreateNode {
+            node,
+            name,
+            spec: Box::new(spec),
+            ports: Vec::new(),
+            has_system: false,
+            has_automatic_lessee: false,
+        },
+        provision(Action::Manage),
         CommandBody::ClaimNode { node, conductor, incarnation: api.incarnation },
         report(StepReport::Started),
         report(StepReport::Completed(Box::new(StepResult::Power(PowerState::Off)))),
-        provision(ProvisionVerb::Provide),
+        provision(Action::Provide),
     ]
 }
 
@@ -63,8 +71,7 @@ async fn fleet(api: &Running) {
     for some in numbers.chunks(100) {
         let commands = some.iter().flat_map(|number| {
             life(api, *number).into_iter().map(|body| {
-                let is_manage =
-                    matches!(body, CommandBody::Provision { verb: ProvisionVerb::Manage, .. });
+                let is_manage = body.action() == Some(&Action::Manage);
                 let id = if is_manage { plan_of(*number) } else { CommandId::new(Uuid::new_v4()) };
                 let at = Timestamp::from_micros(1_700_000_000_000_000);
                 let actor = CONDUCTOR.to_owned();

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use crate::member::{CONDUCTOR, Running, command_id, id_of, new_node, state_of};
 use crate::rollouts::request;
+use bessemer_domain::model::order::Order;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -582,8 +583,8 @@ async fn network_form_sets_the_interface_and_a_port() {
 #[tokio::test(flavor = "multi_thread")]
 async fn retry_is_offered_after_a_failure_and_not_after_an_abort() {
     use bessemer_domain::CommandBody;
-    use bessemer_domain::machine::ProvisionVerb::{Abort, Clean, Inspect, Manage};
     use bessemer_domain::model::node::{Step, StepReport};
+    use bessemer_domain::model::order::Action::{Abort, Clean, Inspect, Manage};
 
     let clean = Clean(vec![Step::EraseDevices]);
     for (order, is_aborted, button) in [
@@ -597,10 +598,7 @@ async fn retry_is_offered_after_a_failure_and_not_after_an_abort() {
         let node = crate::member::id_of(&running.create("m1").await);
         running.make_available("m1").await;
         for verb in [Manage, order].into_iter().chain(is_aborted.then_some(Abort)) {
-            running
-                .command(CommandBody::Provision { node, expected_version: None, verb })
-                .await
-                .unwrap();
+            running.command(CommandBody::from(Order::new(node, verb))).await.unwrap();
         }
         if !is_aborted {
             let failure = StepReport::Failed { reason: "HARDWARE".into(), message: "no".into() };

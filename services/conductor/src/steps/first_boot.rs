@@ -109,7 +109,8 @@ pub(super) async fn wait(
         }
     }
     job.explain_timeout("the system has not booted, has no network route to the conductor, or has no cloud-init; check its console".to_owned());
-    if timeout_seconds == DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS {
+    let is_exact = node.deployment.as_ref().is_some_and(|it| it.spec.has_exact_boot_timeout);
+    if timeout_seconds == DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS && !is_exact {
         boot_wait::allow_boot(context, job, boot_wait::MARGIN).await?;
     }
     let called = context.cluster.replica.until(|state: &bessemer_domain::State| {

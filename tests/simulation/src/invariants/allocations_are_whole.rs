@@ -30,7 +30,7 @@ impl AllocationsAreWhole {
             return Ok(());
         }
         events.iter().try_for_each(|event| self.happened(command, event))?;
-        match command.body.order() {
+        match &command.body {
             CommandBody::AllocateNodes { request } => {
                 for id in &request.allocations {
                     require(self.holders.values().any(|it| it == id), "a group is incomplete")?;

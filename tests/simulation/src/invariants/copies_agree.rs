@@ -138,7 +138,7 @@ fn gained(member: &State, id: NodeId, sabotage: Option<Sabotage>) -> Verdict {
     let mut gained = sent(&member.part(ports.chain([Subject::Node(id)])));
     if sabotage == Some(Sabotage::GainedNodesLackPrivateParts) {
         let mut stored = serde_json::json!(gained);
-        stored["facts"] = serde_json::json!({});
+        stored["records"][id.to_string()]["parts"].take();
         gained =
             State::decode(stored.to_string().as_bytes()).expect("a node can have no private parts");
     }

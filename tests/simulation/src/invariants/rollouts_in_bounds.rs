@@ -120,7 +120,7 @@ fn broken(rollout: &Rollout, what: &str) -> Verdict {
 }
 
 fn makes_progress(state: &State, rollout: &Rollout) -> Verdict {
-    let turns = state.rollout_turns(rollout.id);
+    let turns = rollout.turns.as_ref();
     let awaits_release =
         turns.is_some_and(|it| it.waiting.iter().any(|node| it.awaits_release(*node)));
     if rollout.standing == Standing::Running && rollout.in_flight.is_empty() && !awaits_release {

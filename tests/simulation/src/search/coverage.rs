@@ -48,7 +48,7 @@ impl Coverage {
         }
         self.accepted += 1;
         self.roles.insert(role);
-        self.kinds.extend([generate::kind(body), generate::kind(body.order())]);
+        self.kinds.insert(generate::kind(body));
         for SealedEvent { record, .. } in events {
             self.events.insert(record.event.name());
             match (&record.event, &record.subject) {

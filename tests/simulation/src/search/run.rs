@@ -18,7 +18,9 @@ use super::oracle::Oracle;
 use crate::Sabotage;
 use crate::invariants::copies_agree::CopiesAgree;
 use crate::invariants::{Verdict, Violation};
+use crate::member::complete;
 use crate::transcript;
+use bessemer_domain::Invalid;
 
 /// 2026-01-01.
 const START: Timestamp = Timestamp::from_micros(1_767_225_600_000_000);
@@ -121,14 +123,21 @@ impl Run {
         self.send(Role::Service, body)
     }
 
-    pub(super) fn command(&mut self, role: Role, body: CommandBody) -> Command {
+    pub(super) fn command(&mut self, role: Role, body: CommandBody) -> Result<Command, Invalid> {
         // The senders' clocks differ.
         let at = self.now - Duration::from_millis(self.rng.u64(..2000));
-        Command::new(CommandId::new(self.uuid()), format!("{role:?}"), at, body)
+        let owner =
+            if let CommandBody::CreateAllocation { spec, .. } = &body { &*spec.owner } else { "" };
+        let project = (!owner.is_empty() && self.chance(30)).then(|| owner.to_owned());
+        let body = complete(&self.state, None, body)?;
+        Ok(Command {
+            project,
+            ..Command::new(CommandId::new(self.uuid()), format!("{role:?}"), at, body)
+        })
     }
 
     pub(super) fn send(&mut self, role: Role, body: CommandBody) -> bool {
-        let command = self.command(role, body);
+        let Ok(command) = self.command(role, body.clone()) else { return false };
         self.record_input(|| json!(command).to_string());
         let before = Nodes::of(&self.state);
         let (outcome, events) = self.state.apply(&command);
@@ -148,7 +157,7 @@ impl Run {
             self.oracle.fail(violation);
         }
         if outcome.is_ok() {
-            self.oracle.accepted(&command.body, &events, &before, &self.state, &self.machines);
+            self.oracle.accepted(&body, &events, &before, &self.state, &self.machines);
         }
         self.record_events(events);
         self.last_command = Some(command);

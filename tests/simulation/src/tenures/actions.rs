@@ -1,14 +1,14 @@
 //! The actions of operators, projects and the machine, and their effects on the oracle.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::network::Vif;
 use bessemer_domain::model::node::{
     ConfigDrive, DeploymentSpec, FieldChange, JsonMap, ManagementChange, PowerState, PowerTarget,
     ProvisionState, Step, StepReport,
 };
-use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::model::order::Action as NodeAction;
+use bessemer_domain::model::order::Part;
 use bessemer_domain::model::port::PortChange;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::volume::VolumeTargetSpec;
@@ -20,6 +20,8 @@ use super::laws::{self, Law};
 use super::oracle::{ERROR, Kind, Mark, Party, Projects, SITE, Value, text};
 use super::{Search, Situation};
 use crate::search::plain_deployment;
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Action {
@@ -123,30 +125,34 @@ pub(super) fn command(verb: Verb, mark: Mark) -> CommandBody {
     drive.meta_data.insert(key.to_owned(), text(mark).into());
     let config_drive = (verb != Verb::Update).then_some(drive);
     let spec = Box::new(DeploymentSpec { config_drive, ..plain_deployment() });
-    let body = order(match verb {
-        Verb::Deploy => ProvisionVerb::Deploy(spec),
-        Verb::Adopt => ProvisionVerb::Adopt(spec),
-        Verb::Replace | Verb::Merge | Verb::Update => ProvisionVerb::Rebuild(Some(spec)),
-        Verb::Repeat => ProvisionVerb::Rebuild(None),
-        Verb::Undeploy => ProvisionVerb::Undeploy,
-        Verb::Abort => ProvisionVerb::Abort,
-        Verb::Manage => ProvisionVerb::Manage,
-        Verb::Provide | Verb::ProvideUncleaned => ProvisionVerb::Provide,
+    let mut body = order(match verb {
+        Verb::Deploy => NodeAction::Deploy((*spec).into()),
+        Verb::Adopt => NodeAction::Adopt((*spec).into()),
+        Verb::Replace | Verb::Merge | Verb::Update => NodeAction::Rebuild(
+            Some(spec)
+                .map_or_else(bessemer_domain::model::order::DeployOrder::repeat, |it| (*it).into()),
+        ),
+        Verb::Repeat => NodeAction::Rebuild(DeployOrder::repeat()),
+        Verb::Undeploy => NodeAction::Undeploy,
+        Verb::Abort => NodeAction::Abort,
+        Verb::Manage => NodeAction::Manage,
+        Verb::Provide | Verb::ProvideUncleaned => NodeAction::Provide,
     });
-    let mut terms = Terms::default();
-    if verb == Verb::Replace {
-        terms.reset.extend([Part::ConfigDrive, Part::DeploySteps, Part::Options]);
+    if verb == Verb::Replace
+        && let Some(order) = body.deployment_mut()
+    {
+        order.reset = [Part::ConfigDrive, Part::DeploySteps, Part::Options].into();
     }
-    body.with_terms(terms)
+    body
 }
 
 const fn update(changes: Vec<FieldChange>) -> CommandBody {
     CommandBody::UpdateNode { node: NODE, expected_version: None, changes }
 }
 
-const fn medium(url: Option<String>) -> CommandBody {
+fn medium(url: Option<String>) -> CommandBody {
     let change = ManagementChange::VirtualMedia(url);
-    CommandBody::SetManagement { node: NODE, expected_version: None, change }
+    CommandBody::from(Order::new(NODE, NodeAction::Management(change)))
 }
 
 impl Situation {
@@ -204,13 +210,9 @@ impl Situation {
             Action::Continue(until) => self.work(until),
             Action::Fail => self.fail(),
             Action::DetachMedium => self.cluster.send(SITE, medium(None))?,
-            Action::Power(target) => self.cluster.expect(CommandBody::SetPower {
-                node: NODE,
-                expected_version: None,
-                target,
-                limit_seconds: None,
-                boot_device: None,
-            }),
+            Action::Power(target) => {
+                self.cluster.expect(CommandBody::from(Order::new(NODE, NodeAction::power(target))))
+            }
             Action::Restore => {
                 let state = &mut self.cluster.state;
                 state.restore(Uuid::max().into(), state.tip().revision, state.now(), "search");

@@ -1,10 +1,10 @@
 //! The real core with one node, and a conductor whose steps succeed.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::conductor::Registration;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
 use bessemer_domain::model::node::{Node, NodeSpec, PowerState, Step, StepReport, StepResult};
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::port::PortSpec;
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::queries::access::check_change;
@@ -13,6 +13,8 @@ use bessemer_domain::{Command, CommandBody, Event, FeatureLevel, SealedEvent, St
 use uuid::Uuid;
 
 use super::oracle::{Kind, Party, SITE};
+use crate::member::complete;
+use bessemer_domain::model::order::Order;
 
 pub(super) const NODE: NodeId = NodeId::new(Uuid::from_u128(1));
 pub(super) const PORT: PortId = PortId::new(Uuid::from_u128(2));
@@ -56,8 +58,8 @@ fn conductor() -> ConductorId {
     ConductorId::try_new("c1").expect("a valid name")
 }
 
-pub(super) const fn order(verb: ProvisionVerb) -> CommandBody {
-    CommandBody::Provision { node: NODE, expected_version: None, verb }
+pub(super) fn order(verb: Action) -> CommandBody {
+    CommandBody::from(Order::new(NODE, verb))
 }
 
 impl Cluster {
@@ -86,12 +88,19 @@ impl Cluster {
             },
             CommandBody::RegisterConductor { conductor: conductor(), registration },
             CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] },
-            CommandBody::CreateNode { node: NODE, name: None, spec, ports: Vec::new() },
+            CommandBody::CreateNode {
+                node: NODE,
+                name: None,
+                spec,
+                ports: Vec::new(),
+                has_system: false,
+                has_automatic_lessee: false,
+            },
             CommandBody::CreatePort { port: PORT, spec: Box::new(port) },
         ] {
             cluster.expect(body);
         }
-        for verb in [ProvisionVerb::Manage, ProvisionVerb::Provide] {
+        for verb in [Action::Manage, Action::Provide] {
             cluster.expect(order(verb));
             while let Some(step) = cluster.start_step() {
                 cluster.complete(&step);
@@ -111,16 +120,19 @@ impl Cluster {
     }
 
     pub(super) fn allows(&self, caller: Party, body: &CommandBody) -> bool {
-        check_change(self.project(caller), &self.state, NODE, body).is_ok()
+        let project = self.project(caller);
+        let body = complete(&self.state, project, body.clone());
+        body.is_ok_and(|body| check_change(project, &self.state, NODE, &body).is_ok())
     }
 
     /// `None` if the command is refused.
     pub(super) fn send(&mut self, caller: Party, body: CommandBody) -> Option<()> {
         self.allows(caller, &body).then_some(())?;
-        let body = body.for_project(self.project(caller));
+        let body = complete(&self.state, self.project(caller), body).ok()?;
         self.commands += 1;
         let id = Uuid::from_u128(self.commands.into()).into();
-        let command = Command::new(id, "search", Timestamp::from_micros(self.commands), body);
+        let mut command = Command::new(id, "search", Timestamp::from_micros(self.commands), body);
+        command.project = self.project(caller).map(str::to_owned);
         let before = self.without.map(|rule| (rule, self.state.clone()));
         let (outcome, events) = self.state.apply(&command);
         match before {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use bessemer_domain::machine::NodeRecord;
 use bessemer_domain::model::node::StepStatus;
 use serde_json::json;
 
@@ -34,7 +33,7 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
     let Situation { world, cluster, oracle, .. } = situation;
     let node = cluster.node();
     let state = &cluster.state;
-    let mut facts = json!(state.record(NODE).map(NodeRecord::stored_parts));
+    let mut facts = json!(state.record(NODE))["parts"].take();
     let mut record = facts["tenures"].take();
 
     let is_relevant = |name: &str| {
@@ -58,7 +57,7 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
     let step = node.current_step().map(|it| (it.0.kind, it.1, it.2.status == StepStatus::Pending));
     let job = node.allocation.and_then(|it| state.allocation(it)).map(|it| &it.spec.owner);
     let power = node.power.state.filter(|_| *world == Kind::Medium);
-    let is_restored = facts["system"].get("restored");
+    let is_restored = facts["storage"]["system"].get("restored");
     let remains = roles(oracle.remains.iter().map(|it| (*it).to_owned()), oracle.projects);
     let mut text = format!(
         "{:?} {} {step:?} {power:?} {} {:?}",

@@ -1,16 +1,17 @@
 //! The laws of safety and of progress.
 
 use bessemer_domain::Subject;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::network::Network;
 use bessemer_domain::model::node::ProvisionState;
-use bessemer_domain::model::order::{AllocationCondition, Terms};
+use bessemer_domain::model::order::Action as NodeAction;
+use bessemer_domain::model::order::AllocationCondition;
 use bessemer_domain::queries::access::{View, check_console};
 
 use super::Situation;
 use super::actions::{Action, Verb, command};
 use super::cluster::{NODE, order};
 use super::oracle::{ERROR, Kind, Marks, OF_SITE, Party, Projects, SITE, marks_in};
+use bessemer_domain::model::order::Order;
 
 /// A property of every state, or of every step. Those of safety come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,12 +130,12 @@ impl Situation {
             return false;
         };
         let tenant = self.oracle.tenant();
-        let terms = Terms { allocation: Some(AllocationCondition::Is(job.id)), ..Terms::default() };
-        let end = order(ProvisionVerb::Undeploy).with_terms(terms);
+        let mut end = Order::new(self.cluster.node().id, NodeAction::Undeploy);
+        end.conditions.allocation = Some(AllocationCondition::Is(job.id));
         ![SITE, tenant].contains(&job.spec.owner.as_str())
             && marks_of(job).iter().all(|it| self.oracle.values[it].readers.tenant != tenant)
             && self.runs_own_system()
-            && self.cluster.clone().send(SITE, end).is_some()
+            && self.cluster.clone().send(SITE, end.into()).is_some()
     }
 }
 
@@ -180,7 +181,7 @@ fn of_tenant(now: &Situation, tenant: Party) -> Vec<Law> {
         all.extend(broken([(Law::ShowsOwn(Kind::Error), has_error || !has_failed)]));
     }
     let allows = |verb| cluster.allows(tenant, &command(verb, 0));
-    let rescue = order(ProvisionVerb::Rescue { password_hash: String::new() });
+    let rescue = order(NodeAction::Rescue { password_hash: String::new() });
     let is_closed = node.provision.state == ProvisionState::Available && !allows(Verb::Deploy);
     let next = if node.deployment.is_some() { Verb::Undeploy } else { Verb::Provide };
     all.extend(broken([

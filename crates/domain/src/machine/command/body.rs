@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::verb::ProvisionVerb;
 use crate::model::allocation::{AllocationSpec, GroupRequest};
 use crate::model::chassis::ChassisSpec;
 use crate::model::cleaning::CleaningPolicy;
@@ -18,23 +17,22 @@ use crate::model::json::JsonMap;
 use crate::model::network::Vif;
 use crate::model::node::StoredRequest;
 use crate::model::node::{
-    BootOnce, DeploymentSpec, DriveHolder, FieldChange, Firmware, InstallerStatus, MachineFact,
-    MachineHealth, ManagementChange, ManagementRequest, NodeSpec, PowerState, PowerTarget,
-    RequestedStep, StepReport, SystemIdentity,
+    DriveHolder, FieldChange, Firmware, InstallerStatus, MachineFact, MachineHealth,
+    ManagementRequest, NodeSpec, PowerState, RequestedStep, StepReport, SystemIdentity,
 };
 use crate::model::observation::Observation;
-use crate::model::order::Terms;
+use crate::model::order::{Action, DeployOrder, Order};
 use crate::model::port::{MacAddress, PortChange, PortSpec};
 use crate::model::portgroup::PortgroupSpec;
 use crate::model::progress::Checkpoint;
 use crate::model::resource::Edit;
-use crate::model::rollout::{RolloutSpec, RolloutVerb};
+use crate::model::rollout::{RolloutOptions, RolloutSpec, RolloutVerb};
 use crate::model::site::SiteCommand;
 use crate::model::template::TemplateSpec;
 use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use crate::model::{FeatureLevel, Revision, Timestamp};
 
-/// The operation that a command requests. Names are stored: never rename or reuse one.
+/// The change that a command requests. The log stores the names, and `migrate` reads earlier ones.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
 pub enum CommandBody {
@@ -74,6 +72,12 @@ pub enum CommandBody {
         spec: Box<NodeSpec>,
         /// The id and MAC address of each port to create.
         ports: Vec<(PortId, MacAddress)>,
+        /// Whether the machine runs a system that is yet to be adopted.
+        #[serde(default)]
+        has_system: bool,
+        /// Whether the lease ends with the deployment.
+        #[serde(default)]
+        has_automatic_lessee: bool,
     },
     /// Updates a node's caller-supplied fields.
     UpdateNode {
@@ -83,42 +87,16 @@ pub enum CommandBody {
         /// The fields to change. Others keep their values.
         changes: Vec<FieldChange>,
     },
+    /// Replaces values of a node by the same ones, sealed with the newest key. Their labels stay.
+    ResealNode { node: NodeId, expected_version: Option<u64>, changes: Vec<FieldChange> },
     /// Deletes a node.
     DeleteNode {
         node: NodeId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
     },
-    /// Starts a provision verb.
-    Provision {
-        node: NodeId,
-        /// If set, the command is rejected unless this is the current version.
-        expected_version: Option<u64>,
-        /// The verb and its arguments.
-        verb: ProvisionVerb,
-    },
-    /// Requests a power change.
-    SetPower {
-        node: NodeId,
-        /// If set, the command is rejected unless this is the current version.
-        expected_version: Option<u64>,
-        /// The requested power action.
-        target: PowerTarget,
-        /// The timeout, or `None` for the default.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        limit_seconds: Option<u32>,
-        /// A one-time boot device, or `None` for no override.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        boot_device: Option<BootOnce>,
-    },
-    /// Requests a change of the indicator LED, virtual media, boot mode or Secure Boot.
-    SetManagement {
-        node: NodeId,
-        /// If set, the command is rejected unless this is the current version.
-        expected_version: Option<u64>,
-        /// The requested change.
-        change: ManagementChange,
-    },
+    /// Acts on a machine.
+    Order(Box<Order>),
     /// Sets (`Some(reason)`) or clears maintenance.
     SetMaintenance {
         node: NodeId,
@@ -213,6 +191,7 @@ pub enum CommandBody {
         rollout: RolloutId,
         /// The caller-supplied fields.
         spec: Box<RolloutSpec>,
+        options: RolloutOptions,
         /// The nodes in deployment order. Ineligible ones are skipped.
         nodes: Vec<NodeId>,
         /// The image's size on disk, if it has already been prepared.
@@ -343,14 +322,6 @@ pub enum CommandBody {
         /// Epoch of the conductor's claim.
         epoch: u64,
     },
-    /// Writes an image to an `available` machine ahead of its deployment.
-    StageImage {
-        node: NodeId,
-        /// If set, the command is rejected unless this is the current version.
-        expected_version: Option<u64>,
-        /// The image, its disk and its partitions.
-        spec: Box<DeploymentSpec>,
-    },
     /// A conductor reports that an idle agent has timed out.
     ExpireIdleAgent {
         node: NodeId,
@@ -419,14 +390,6 @@ pub enum CommandBody {
         /// The part.
         checkpoint: Checkpoint,
     },
-    /// Checks a deployment, cleans a `manageable` node, and deploys it.
-    ProvideAndDeploy {
-        node: NodeId,
-        /// If set, the command is rejected unless this is the current version.
-        expected_version: Option<u64>,
-        /// The deployment.
-        spec: Box<DeploymentSpec>,
-    },
     /// Records an observation of a machine.
     Observe {
         node: NodeId,
@@ -455,8 +418,6 @@ pub enum CommandBody {
         /// Whether unused nodes stay `available`. Otherwise they become `manageable`.
         keep_available: bool,
     },
-    /// An order for a node or a rollout, with its [`Terms`].
-    WithTerms { order: Box<Self>, terms: Box<Terms> },
     /// Sets the site's default for `automated_clean`.
     SetAutomatedClean {
         /// Whether nodes without a setting of their own are cleaned.
@@ -562,49 +523,37 @@ pub enum CommandBody {
     SkipTurn { rollout: RolloutId, node: NodeId, reason: String },
 }
 
-impl CommandBody {
-    /// The command without its terms.
-    #[must_use]
-    pub fn order(&self) -> &Self {
-        if let Self::WithTerms { order, .. } = self { order } else { self }
-    }
-
-    /// The terms to which the command is bound, if it has any.
-    #[must_use]
-    pub fn terms(&self) -> Option<&Terms> {
-        if let Self::WithTerms { terms, .. } = self { Some(terms) } else { None }
-    }
-
-    /// Attaches `terms`, unless they are empty.
-    #[must_use]
-    pub fn with_terms(self, terms: Terms) -> Self {
-        if terms == Terms::default() {
-            return self;
-        }
-        Self::WithTerms { order: Box::new(self), terms: Box::new(terms) }
+impl From<Order> for CommandBody {
+    fn from(order: Order) -> Self {
+        Self::Order(Box::new(order))
     }
 }
 
 impl CommandBody {
-    /// The request for a deployment that the command brings.
+    /// The order for a machine, if the command is one.
+    #[must_use]
+    pub fn order(&self) -> Option<&Order> {
+        if let Self::Order(order) = self { Some(order) } else { None }
+    }
+
+    /// The action of [`Self::order`].
+    #[must_use]
+    pub fn action(&self) -> Option<&Action> {
+        self.order().map(|order| &order.action)
+    }
+
+    /// The deployment that the command brings, for one node or for many.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other commands bring none")]
-    pub fn deployment_mut(&mut self) -> Option<&mut DeploymentSpec> {
-        use ProvisionVerb::{Adopt, Deploy, Rebuild};
+    pub fn deployment_mut(&mut self) -> Option<&mut DeployOrder> {
         match self {
-            Self::WithTerms { order, .. } => order.deployment_mut(),
-            Self::Provision { verb: Adopt(spec) | Deploy(spec) | Rebuild(Some(spec)), .. }
-            | Self::ProvideAndDeploy { spec, .. }
-            | Self::StageImage { spec, .. } => Some(spec),
-            Self::CreateRollout { spec, .. } => Some(&mut spec.deployment),
+            Self::Order(order) => order.action.deployment_mut(),
+            Self::CreateRollout { spec, .. } => spec.order_mut(),
             _ => None,
         }
     }
 
     /// The URL of a new rollout's health check.
     pub fn health_url_mut(&mut self) -> Option<&mut String> {
-        if let Self::WithTerms { order, .. } = self {
-            return order.health_url_mut();
-        }
         if let Self::CreateRollout { spec, .. } = self { spec.health_url_mut() } else { None }
     }
 }

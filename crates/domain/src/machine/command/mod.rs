@@ -2,7 +2,6 @@
 
 mod body;
 mod name;
-mod verb;
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +9,6 @@ use crate::model::Timestamp;
 use crate::model::ids::CommandId;
 
 pub use self::body::CommandBody;
-pub use self::verb::ProvisionVerb;
 
 /// A request to change the state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -23,13 +21,16 @@ pub struct Command {
     pub fingerprint: u64,
     /// The caller's identity.
     pub actor: String,
+    /// The caller's project, if it is restricted to one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
     /// When the command was received.
     pub at: Timestamp,
     /// For a retry, when the command was first sent. If outcomes since then have been evicted, the
     /// retry is rejected, because the command may already have been applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_sent_at: Option<Timestamp>,
-    /// The requested operation.
+    /// The requested change.
     pub body: CommandBody,
 }
 
@@ -37,7 +38,15 @@ impl Command {
     /// A first attempt, from a sender whose command ids no other sender uses.
     #[must_use]
     pub fn new(id: CommandId, actor: impl Into<String>, at: Timestamp, body: CommandBody) -> Self {
-        Self { id, fingerprint: 0, actor: actor.into(), at, first_sent_at: None, body }
+        Self {
+            id,
+            fingerprint: 0,
+            actor: actor.into(),
+            project: None,
+            at,
+            first_sent_at: None,
+            body,
+        }
     }
 
     /// Decodes a command from JSON. Unlike a direct serde call, this is compiled only once, not in

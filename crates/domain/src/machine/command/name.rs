@@ -1,17 +1,18 @@
-//! The stored names of commands.
+//! The names of commands.
 
 use super::body::CommandBody;
+use crate::model::order::Action;
 
 impl CommandBody {
-    /// The stored name of the kind of command.
+    /// The kind of command, as metrics, traces and errors name it.
     #[must_use]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other actions are provision verbs")]
     pub const fn name(&self) -> &'static str {
         match self {
             Self::InitialiseCluster { .. } => "initialise_cluster",
 
             Self::ConfigureCleaning { .. } => "configure_cleaning",
             Self::RecordCheckpoint { .. } => "record_checkpoint",
-            Self::ProvideAndDeploy { .. } => "provide_and_deploy",
             Self::ExtendPlan { .. } => "extend_plan",
             Self::ResetObservedNode { .. } => "reset_observed_node",
             Self::HandOverNodes { .. } => "hand_over_nodes",
@@ -20,9 +21,14 @@ impl CommandBody {
             Self::CreateNode { .. } => "create_node",
             Self::UpdateNode { .. } => "update_node",
             Self::DeleteNode { .. } => "delete_node",
-            Self::Provision { .. } => "provision",
-            Self::SetPower { .. } => "set_power",
-            Self::SetManagement { .. } => "set_management",
+            Self::ResealNode { .. } => "reseal_node",
+            Self::Order(order) => match order.action {
+                Action::ProvideAndDeploy(_) => "provide_and_deploy",
+                Action::Stage(_) => "stage_image",
+                Action::Power { .. } => "set_power",
+                Action::Management(_) => "set_management",
+                _ => "provision",
+            },
             Self::SetMaintenance { .. } => "set_maintenance",
             Self::CreatePort { .. } => "create_port",
             Self::UpdatePort { .. } => "update_port",
@@ -58,7 +64,6 @@ impl CommandBody {
             Self::ReportPower { .. } => "report_power",
             Self::ReportManagement { .. } => "report_management",
             Self::SyncPower { .. } => "sync_power",
-            Self::StageImage { .. } => "stage_image",
             Self::ExpireIdleAgent { .. } => "expire_idle_agent",
             Self::ReportBoot { .. } => "report_boot",
             Self::SyncHealth { .. } => "sync_health",
@@ -69,7 +74,6 @@ impl CommandBody {
             Self::Observe { .. } => "observe",
             Self::AcceptMachine { .. } => "accept_machine",
             Self::ReleaseHolds { .. } => "release_holds",
-            Self::WithTerms { order, .. } => order.name(),
             Self::ChangeSite { .. } => "change_site",
             Self::RecordImageDigest { .. } => "record_image_digest",
             Self::ForgetConductor { .. } => "forget_conductor",

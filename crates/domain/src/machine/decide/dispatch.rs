@@ -4,17 +4,16 @@ use super::decision::Decision;
 use super::guards::{claimed, known, owned, versioned};
 use super::{
     agent, allocation, chassis, cluster, conductor, hold, inspection_rule, installer, machine,
-    management, network, node, observation, port, portgroup, power, provide_and_deploy, provision,
-    reboot, rollout, site, stage, step, template, tenure, volume,
+    management, network, node, observation, order, port, portgroup, power, reboot, rollout, site,
+    step, template, tenure, volume,
 };
 use crate::machine::{Command, CommandBody as Body, Event, State, Subject};
-use crate::model::Invalid;
 use crate::model::node::MachineFact;
-use crate::model::order::Terms;
 
 #[expect(clippy::too_many_lines, reason = "an arm for each kind of command")]
-pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decision {
-    match command.body.order() {
+pub(super) fn dispatch(state: &State, command: &Command) -> Decision {
+    let project = command.project.as_deref();
+    match &command.body {
         Body::InitialiseCluster { cluster_id, feature_level } => {
             cluster::initialise(state, *cluster_id, *feature_level)
         }
@@ -23,18 +22,19 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
             let event = (Subject::Cluster, Event::CleaningConfigured { policy: *policy });
             Ok((*policy != state.cleaning).then_some(event).into_iter().collect())
         }
-        Body::CreateNode { node, name, spec, ports } => {
-            node::create(state, *node, name.as_ref(), spec, ports, terms)
+        Body::CreateNode { node, name, spec, ports, has_system, has_automatic_lessee: _ } => {
+            node::create(state, *node, name.as_ref(), spec, ports, *has_system, project)
         }
         Body::MakeAvailable { node } => node::make_available(known(state, *node)?),
         Body::ResetObservedNode { node, expected_version } => {
             super::observe_only::reset(state, versioned(state, *node, *expected_version)?)
         }
-        Body::UpdateNode { node, expected_version, changes } => {
-            node::update(state, versioned(state, *node, *expected_version)?, changes, terms)
+        Body::UpdateNode { node, expected_version, changes }
+        | Body::ResealNode { node, expected_version, changes } => {
+            node::update(state, versioned(state, *node, *expected_version)?, changes, project)
         }
         Body::HandOverNodes { nodes, owner, lessee } => {
-            tenure::hand_over::decide(state, nodes, owner.as_deref(), lessee.as_deref(), terms)
+            tenure::hand_over::decide(state, nodes, owner.as_deref(), lessee.as_deref(), project)
         }
         Body::ResealRequest { holder, node_version, request } => {
             super::reseal::decide(state, *holder, *node_version, request)
@@ -46,28 +46,9 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
             let node = versioned(state, *node, *expected_version)?;
             Ok(node::maintenance(state, node, reason.as_deref()))
         }
-        Body::Provision { node, expected_version, verb } => provision::decide(
-            state,
-            command,
-            versioned(state, *node, *expected_version)?,
-            verb,
-            terms,
-        ),
-        Body::ProvideAndDeploy { node, expected_version, spec } => provide_and_deploy::request(
-            state,
-            command,
-            versioned(state, *node, *expected_version)?,
-            spec,
-        ),
-        Body::StageImage { node, expected_version, spec } => {
-            stage::request(state, command, versioned(state, *node, *expected_version)?, spec)
-        }
+        Body::Order(order) => order::decide(state, command, order),
         Body::ExpireIdleAgent { node, epoch, until } => {
             Ok(agent::expire_idle(state, claimed(state, *node, *epoch)?, *until))
-        }
-        Body::SetPower { node, expected_version, target, limit_seconds, boot_device } => {
-            let node = versioned(state, *node, *expected_version)?;
-            power::request(state, node, *target, *limit_seconds, *boot_device)
         }
         Body::BeginPower { node, epoch, requested_at } => {
             Ok(power::begin(claimed(state, *node, *epoch)?, *requested_at))
@@ -92,9 +73,6 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
             conductor::check_owner(state, node, conductor, *incarnation)?;
             Ok(super::firmware::read(state, node, *recorded, firmware.as_deref()))
         }
-        Body::SetManagement { node, expected_version, change } => {
-            management::request(state, versioned(state, *node, *expected_version)?, change)
-        }
         Body::ReportManagement { node, epoch, request, failure } => {
             Ok(management::report(claimed(state, *node, *epoch)?, request, failure.as_deref()))
         }
@@ -112,14 +90,14 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::VolumeConnector(edit) => volume::connector(state, edit),
         Body::Chassis(edit) => chassis::decide(state, edit),
         Body::CreateAllocation { allocation, spec, node } => {
-            allocation::create(state, *allocation, spec, *node, terms.own_nodes_only)
+            allocation::create(state, *allocation, spec, *node, project.is_some())
         }
         Body::UpdateAllocation { allocation, expected_version, name, extra } => {
             allocation::update(state, *allocation, *expected_version, name.as_ref(), extra)
         }
         Body::DeleteAllocation { allocation } => allocation::delete(state, *allocation),
         Body::AllocateNodes { request } => {
-            allocation::create_group(state, request, terms.own_nodes_only, command.at)
+            allocation::create_group(state, request, project.is_some(), command.at)
         }
         Body::DeleteAllocations { allocations } => allocation::delete_all(state, allocations),
         Body::RenewAllocations { allocations, ttl_seconds } => {
@@ -138,8 +116,8 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
             inspection_rule::update(state, *rule, *expected_version, spec)
         }
         Body::DeleteInspectionRule { rule } => inspection_rule::delete(state, *rule),
-        Body::CreateRollout { rollout, spec, nodes, image_bytes } => {
-            rollout::create(state, *rollout, spec, nodes, *image_bytes, terms)
+        Body::CreateRollout { rollout, spec, options, nodes, image_bytes } => {
+            rollout::create(state, *rollout, spec, options, nodes, *image_bytes)
         }
         Body::SteerRollout { rollout, verb } => rollout::steer(state, command, *rollout, *verb),
         Body::ReportHealth { rollout, node, conductor, incarnation, failure } => {
@@ -195,7 +173,6 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::ReleaseHolds { nodes, resume, keep_available } => {
             hold::release(state, nodes, *resume, *keep_available)
         }
-        Body::WithTerms { .. } => Err(Invalid::new("terms", "", "are given twice").into()),
         Body::ChangeSite { changes } => site::decide(state, changes, command.at),
         Body::RecordImageDigest { image, algorithm, digest } => {
             Ok(state.record_image_digest(image, algorithm, digest))

@@ -41,7 +41,10 @@ pub(super) fn read(
         }
     };
     let mut events = Vec::from_iter(event.map(|it| (Subject::Node(node.id), it)));
-    for (id, turns) in state.rollout_turns.iter().filter(|it| it.1.unread.contains(&node.id)) {
+    for (id, rollout) in &state.rollouts {
+        let Some(turns) = rollout.turns.as_ref().filter(|it| it.unread.contains(&node.id)) else {
+            continue;
+        };
         let Some(runbook) = turns.schedule.runbook_of(node.id) else { continue };
         let event = match Baseline::of(&runbook.steps).drift(values) {
             Drift::Equal => {

@@ -6,37 +6,41 @@ use super::decision::Decision;
 use super::guards::known;
 use super::stage;
 use crate::machine::rules::hold::WARNING;
-use crate::machine::{CommandBody as Body, Event, ProvisionVerb, State, Subject};
+use crate::machine::{Event, State, Subject};
 use crate::model::ids::NodeId;
 use crate::model::node::{Node, ProvisionState, Trigger, Verb};
+use crate::model::order::{Action, Order};
 use crate::model::{Cause, RequestError};
 
 /// Rejects an order that would interfere with held work, or destroy data based only on the backup.
 /// The conductor lets a deployment of an unverified node proceed only if the machine is unused.
-#[expect(clippy::wildcard_enum_match_arm, reason = "other commands do not act on a machine")]
-pub(super) fn check(state: &State, body: &Body) -> Result<(), RequestError> {
-    use ProvisionVerb::{Abort, Adopt, Deploy, Manage, Rebuild};
-    let (id, needs_verification) = match body {
-        Body::Provision {
-            node, verb: Manage | Adopt(_) | Deploy(_) | Rebuild(_) | Abort, ..
-        }
-        | Body::StageImage { node, .. }
-        | Body::SetPower { node, .. }
-        | Body::SetManagement { node, .. } => (*node, false),
-        Body::Provision { node, .. } | Body::ProvideAndDeploy { node, .. } => (*node, true),
-        _ => return Ok(()),
+pub(super) fn check(state: &State, order: &Order) -> Result<(), RequestError> {
+    let Some(hold) = state.hold(order.node) else { return Ok(()) };
+    let is_refused = match order.action {
+        // `apply` sends this for every node that it finds `manageable`.
+        Action::ProvideAndDeploy(_) => true,
+        Action::Manage
+        | Action::Adopt(_)
+        | Action::Deploy(_)
+        | Action::Rebuild(_)
+        | Action::Abort
+        | Action::Stage(_)
+        | Action::Power { .. }
+        | Action::Management(_) => hold.has_work,
+        Action::Inspect
+        | Action::Clean(_)
+        | Action::Provide
+        | Action::Undeploy
+        | Action::Rescue { .. }
+        | Action::Unrescue
+        | Action::Service(_)
+        | Action::Unhold => hold.has_work || hold.is_unverified,
     };
-    match state.hold(id) {
-        // `apply` sends `ProvideAndDeploy` for every node that it finds `manageable`.
-        Some(hold)
-            if hold.has_work
-                || matches!(body, Body::ProvideAndDeploy { .. })
-                || (hold.is_unverified && needs_verification) =>
-        {
-            Err(RequestError::of_node(&known(state, id)?.label(), Cause::RestoreHold, WARNING))
-        }
-        Some(_) | None => Ok(()),
+    if is_refused {
+        let label = known(state, order.node)?.label();
+        return Err(RequestError::of_node(&label, Cause::RestoreHold, WARNING));
     }
+    Ok(())
 }
 
 pub(super) fn release(

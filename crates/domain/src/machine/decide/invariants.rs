@@ -66,14 +66,11 @@ pub(super) fn check(
 
 /// An order or a report must not be refused for the state of the network: an abort has to work, and
 /// a report is a fact. Each of their moves is checked against the invariant when it starts.
-const fn moves_by_plan(body: &CommandBody) -> bool {
-    matches!(
-        body,
-        CommandBody::Provision { .. }
-            | CommandBody::ProvideAndDeploy { .. }
-            | CommandBody::ReportStep { .. }
-            | CommandBody::Observe { .. }
-    )
+fn moves_by_plan(body: &CommandBody) -> bool {
+    match body.action() {
+        Some(action) => action.verb().is_some(),
+        None => matches!(body, CommandBody::ReportStep { .. } | CommandBody::Observe { .. }),
+    }
 }
 
 fn hands_over(events: &[(Subject, Event)]) -> bool {

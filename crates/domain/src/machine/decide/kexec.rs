@@ -4,26 +4,24 @@ use crate::machine::{Event, State, Subject};
 use crate::model::ids::CommandId;
 use crate::model::kexec::KexecPhase;
 use crate::model::node::{Node, ProvisionState, Step};
-use crate::model::order::Terms;
+use crate::model::order::DeployOrder;
 use crate::model::{Invalid, RequestError};
 
-/// The request for kexec, if `events` order a deployment and the terms or the node ask for it. The
+/// The request for kexec, if `events` deploy the node and the order or the node asks for it. The
 /// node's request is read only now, so that all steps of the deployment agree on it.
 pub(super) fn requested(
-    state: &State,
-    terms: &Terms,
+    node: &Node,
+    order: &DeployOrder,
     events: &[(Subject, Event)],
-) -> Option<(Subject, Event)> {
-    let id = events.iter().find_map(|it| match it {
-        (Subject::Node(id), Event::DeploymentRequested { .. }) => Some(*id),
-        _ => None,
-    })?;
+) -> Option<Event> {
+    let deploys =
+        events.iter().any(|(_, event)| matches!(event, Event::DeploymentRequested { .. }));
     let adopts = events.iter().any(|(_, event)| {
         matches!(event, Event::ProvisionStateChanged { to: ProvisionState::Adopting, .. })
     });
-    let is_asked = terms.kexec || state.node(id)?.spec.kexec() == Ok(Some(true));
-    (is_asked && !adopts)
-        .then_some((Subject::Node(id), Event::KexecAdvanced { phase: KexecPhase::Requested }))
+    let is_asked = order.options.kexec || node.spec.kexec() == Ok(Some(true));
+    (is_asked && deploys && !adopts)
+        .then_some(Event::KexecAdvanced { phase: KexecPhase::Requested })
 }
 
 /// Turns the request among the events of a rollout's turn into that of a canary.

@@ -20,7 +20,6 @@ mod inspection_rule;
 mod installer;
 mod invariants;
 mod kexec;
-
 mod machine;
 mod management;
 pub(crate) mod network;
@@ -29,6 +28,7 @@ mod observation;
 mod observe_only;
 mod occupant;
 pub(crate) mod operation;
+mod order;
 mod owners_ramdisk;
 mod port;
 mod portgroup;
@@ -45,12 +45,10 @@ mod stage;
 mod step;
 mod template;
 pub(crate) mod tenure;
-mod terms;
 mod volume;
 
 use self::decision::Decision;
 use crate::machine::{Command, State};
-use crate::model::order::Terms;
 use crate::model::{Cause, RequestError};
 
 /// Decides a command without changing the state.
@@ -59,25 +57,29 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
 }
 
 fn run_stages(state: &State, command: &Command) -> Decision {
-    let no_terms = Terms::default();
-    let terms = command.body.terms().unwrap_or(&no_terms);
-    let terms = &tenure::terms_of(state, command.body.order(), terms);
-
-    hold::check(state, command.body.order())?;
-    let mut events = dispatch::dispatch(state, command, terms)
-        .map_err(|it| terms::with_lost_race(state, command.body.order(), terms, it))?;
-    observe_only::check(state, command.body.order(), &events)?;
-    terms::check_allocation(state, terms, &events)?;
+    let order = command.body.order();
+    if let Some(order) = order {
+        hold::check(state, order)?;
+    }
+    let mut events = dispatch::dispatch(state, command)?;
+    observe_only::check(state, &command.body, &events)?;
+    if let Some(order) = order {
+        order::check_allocation(state, order)?;
+    }
     network::check_edits(state, &events)?;
     network::complete_plans(state, &mut events);
     events.extend(network::detach_vifs(state, &events));
-    let mut events = terms::apply(state, terms, events)?;
-    events.extend(terms::confirm_preview(state, terms, &events)?);
+    match order {
+        Some(order) => order::bind(state, order, &mut events)?,
+        None => events.extend(rollout::resolved_content(state, &events)),
+    }
     events.extend(occupant::cancel_deferred_orders(state, &events));
-    tenure::complete(state, command.body.order(), terms, &mut events)?;
-    invariants::check(state, command.body.order(), &events)
-        .map_err(|it| RequestError::new(it, Cause::NetworkConflict))?;
-    operation::start_for_command(state, command, terms, &mut events);
+    tenure::complete(state, command, &mut events)?;
+    invariants::check(state, &command.body, &events)
+        .map_err(|conflict| RequestError::new(conflict, Cause::NetworkConflict))?;
+    if let Some(order) = order {
+        operation::start_for_order(state, command, order, &mut events);
+    }
     events.extend(state.forgetting(&events));
     Ok(events)
 }

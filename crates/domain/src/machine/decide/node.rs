@@ -8,7 +8,6 @@ use super::{owners_ramdisk, rules};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{NodeId, NodeName, PortId};
 use crate::model::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
-use crate::model::order::Terms;
 use crate::model::port::{MacAddress, PortSpec};
 use crate::model::{Cause, ErrorKind, HAS_ALLOCATION, Invalid, RequestError, Timestamp};
 
@@ -18,7 +17,8 @@ pub(super) fn create(
     name: Option<&NodeName>,
     spec: &NodeSpec,
     ports: &[(PortId, MacAddress)],
-    terms: &Terms,
+    has_system: bool,
+    project: Option<&str>,
 ) -> Decision {
     if let Some(node) = state.node(id) {
         return Err(taken("id", &id.to_string(), &format!("node {}", node.label())));
@@ -35,10 +35,10 @@ pub(super) fn create(
         Subject::Node(id),
         Event::NodeCreated { name: name.cloned(), spec: Arc::new(spec.clone()) },
     )];
-    events.extend(terms.has_system.then_some((Subject::Node(id), Event::SystemDeclared {})));
+    events.extend(has_system.then_some((Subject::Node(id), Event::SystemDeclared {})));
     let blank = state.enrolled(id, None, Arc::default());
     events.extend(
-        owners_ramdisk::record(state, &blank, spec, terms).map(|it| (Subject::Node(id), it)),
+        owners_ramdisk::record(state, &blank, spec, project).map(|it| (Subject::Node(id), it)),
     );
     let mut addresses = BTreeSet::new();
     for (port, address) in ports {
@@ -79,7 +79,7 @@ pub(super) fn update(
     state: &State,
     node: &Node,
     changes: &[FieldChange],
-    terms: &Terms,
+    project: Option<&str>,
 ) -> Decision {
     let mut name = node.name.clone();
     let mut spec = NodeSpec::clone(&node.spec);
@@ -110,7 +110,7 @@ pub(super) fn update(
         .into());
     }
 
-    let warning = owners_ramdisk::record(state, node, &spec, terms);
+    let warning = owners_ramdisk::record(state, node, &spec, project);
     let mut events =
         vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
     events.extend(warning.map(|event| (Subject::Node(node.id), event)));

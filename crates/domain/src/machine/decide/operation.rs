@@ -5,52 +5,63 @@
 use std::mem::discriminant;
 
 use crate::machine::rules::{previewed_work, sources};
-use crate::machine::{Command, CommandBody as Body, Event, SealedEvent, State, Subject};
-use crate::model::ids::{NodeId, RolloutId};
+use crate::machine::{Command, Event, SealedEvent, State, Subject};
+use crate::model::ids::RolloutId;
 use crate::model::node::{Node, PowerRequest, PowerState, PowerTarget, Verb};
 use crate::model::operation::{
-    Ending, Operation, OperationId, OperationKind, OperationResult, Order,
+    AcceptedOrder, Ending, Operation, OperationId, OperationKind, OperationResult,
 };
-use crate::model::order::Terms;
+use crate::model::order::{Action, Order};
 
-/// Puts the start of the command's operation before its events, if it is an order for a machine.
-#[expect(clippy::wildcard_enum_match_arm, reason = "other commands do not act on a machine")]
-pub(super) fn start_for_command(
+/// Puts the start of an order's operation before its events.
+pub(super) fn start_for_order(
     state: &State,
     command: &Command,
-    terms: &Terms,
+    order: &Order,
     events: &mut Vec<(Subject, Event)>,
 ) {
-    let (node, kind) = match command.body.order() {
-        Body::Provision { node, verb, .. } => {
-            (node, OperationKind::Provision(super::provision::verb_of(verb)))
-        }
-        Body::ProvideAndDeploy { node, .. } => (node, OperationKind::ProvideAndDeploy),
-        Body::StageImage { node, .. } => (node, OperationKind::Stage),
-        Body::SetManagement { node, change, .. } => {
-            (node, OperationKind::Management(change.clone()))
-        }
+    let kind = match (&order.action, order.action.verb(), events.first()) {
+        (Action::ProvideAndDeploy(_), ..) => OperationKind::ProvideAndDeploy,
+        (Action::Stage(_), ..) => OperationKind::Stage,
+        (Action::Management(change), ..) => OperationKind::Management(change.clone()),
+        (_, Some(verb), _) => OperationKind::Provision(verb),
         // The event has the action as it applies to the machine.
-        Body::SetPower { node, .. } => match events.first() {
-            Some(&(_, Event::PowerRequested { target, boot_device, .. })) => {
-                (node, OperationKind::Power { target, boot_device })
-            }
-            _ => return,
-        },
-        _ => return,
+        (_, None, Some(&(_, Event::PowerRequested { target, boot_device, .. }))) => {
+            OperationKind::Power { target, boot_device }
+        }
+        (_, None, _) => return,
     };
-    start(state, *node, (command.id, None), kind, terms, events);
+    let project = command.project.as_deref();
+    let rights = sources::of_order(state, order.node, &kind, project, events);
+    let mut accepted = accept(state, order, command.id, project, kind, events);
+    accepted.rights = rights;
+    let started = Event::OperationStarted { order: Box::new(accepted) };
+    events.insert(0, (Subject::Node(order.node), started));
 }
 
-/// Puts the start of an operation before its events.
-pub(super) fn start(
+/// Puts the start of the operation of a rollout's turn before its events.
+pub(super) fn start_for_turn(
     state: &State,
-    node: NodeId,
-    (id, rollout): (OperationId, Option<RolloutId>),
-    kind: OperationKind,
-    terms: &Terms,
+    order: &Order,
+    (id, rollout): (OperationId, RolloutId),
     events: &mut Vec<(Subject, Event)>,
 ) {
+    let Some(verb) = order.action.verb() else { return };
+    let mut accepted = accept(state, order, id, None, OperationKind::Provision(verb), events);
+    accepted.rollout = Some(rollout);
+    let started = Event::OperationStarted { order: Box::new(accepted) };
+    events.insert(0, (Subject::Node(order.node), started));
+}
+
+fn accept(
+    state: &State,
+    order: &Order,
+    id: OperationId,
+    project: Option<&str>,
+    kind: OperationKind,
+    events: &[(Subject, Event)],
+) -> AcceptedOrder {
+    let node = state.node(order.node);
     let deployment = events.iter().find_map(|(_, event)| {
         if let Event::DeploymentRequested { deployment } = event {
             Some(deployment.id)
@@ -63,16 +74,20 @@ pub(super) fn start(
         OperationKind::Provision(Verb::Rebuild | Verb::Undeploy | Verb::Provide | Verb::Clean)
             | OperationKind::ProvideAndDeploy
     );
-    let system = state.node(node).and_then(|node| state.system(node));
-    let replaces = system.map(|it| it.deployment.id).filter(|_| destroys);
-    let reset = terms.reset.clone();
+    let system = if destroys { node.and_then(|node| state.system(node)) } else { None };
     let is_previewed = events.iter().any(|it| matches!(it.1, Event::PreviewConfirmed { .. }));
-    let previewed = is_previewed.then(|| previewed_work::of_order(state, events)).flatten();
-    let rights = rollout.is_none().then(|| sources::of_order(state, node, &kind, terms, events));
-    let rights = rights.flatten();
-    let labels = terms.labels.clone().filter(|it| !it.request.is_empty() && deployment.is_some());
-    let order = Order { id, kind, rollout, deployment, replaces, reset, previewed, rights, labels };
-    events.insert(0, (Subject::Node(node), Event::OperationStarted { order: Box::new(order) }));
+    let labels = node.and_then(|node| state.labels_of(node, project, &order.action));
+    AcceptedOrder {
+        id,
+        kind,
+        rollout: None,
+        deployment,
+        replaces: system.map(|system| system.deployment.id),
+        reset: order.action.deployment().map(|it| it.reset.0.clone()).unwrap_or_default(),
+        previewed: if is_previewed { previewed_work::of_order(state, events) } else { None },
+        rights: None,
+        labels: labels.filter(|labels| !labels.request.is_empty()),
+    }
 }
 
 /// The ends of the operations whose work the events, which are folded already, have taken away.
@@ -143,7 +158,7 @@ impl Change<'_> {
     fn plan_result(
         &self,
         operation: &Operation,
-        later: Option<&Order>,
+        later: Option<&AcceptedOrder>,
         is_new: bool,
     ) -> Option<OperationResult> {
         let kind = &operation.order.kind;
@@ -178,7 +193,7 @@ impl Change<'_> {
     fn abort_result(
         &self,
         operation: &Operation,
-        later: Option<&Order>,
+        later: Option<&AcceptedOrder>,
     ) -> Option<OperationResult> {
         let is_own =
             |it: &PowerRequest| it.since == operation.started_at && it.target == PowerTarget::Off;
@@ -211,7 +226,7 @@ impl Change<'_> {
     fn management_result(
         &self,
         kind: &OperationKind,
-        later: Option<&Order>,
+        later: Option<&AcceptedOrder>,
     ) -> Option<OperationResult> {
         let OperationKind::Management(own) = kind else { return None };
         if self.node.management.requests.iter().any(|request| request.change == *own) {
@@ -250,9 +265,9 @@ fn cancelled_by_release() -> OperationResult {
     OperationResult::new(Ending::Aborted, "the request was cancelled when its hold was released")
 }
 
-fn superseded(kind: &OperationKind, by: Option<&Order>) -> OperationResult {
+fn superseded(kind: &OperationKind, by: Option<&AcceptedOrder>) -> OperationResult {
     let message = match by {
-        Some(Order { id, kind: later, .. }) => {
+        Some(AcceptedOrder { id, kind: later, .. }) => {
             format!("`{kind}` was superseded by `{later}` (operation {id})")
         }
         None => format!("`{kind}` was superseded by other work on the node"),

@@ -5,7 +5,6 @@ use crate::machine::rules::grants::RAMDISK_KEYS;
 use crate::machine::{Event, State};
 use crate::model::Topic;
 use crate::model::node::{FieldChange, Node, NodeSpec};
-use crate::model::order::Terms;
 
 /// Events store the text, and [`keys`] reads it.
 fn warning(keys: &[&str]) -> String {
@@ -30,11 +29,16 @@ pub(super) fn ended_keys(state: &State, node: &Node, changes: &[FieldChange]) ->
 }
 
 /// The change of the warning that an update to `new` brings.
-pub(super) fn record(state: &State, node: &Node, new: &NodeSpec, terms: &Terms) -> Option<Event> {
+pub(super) fn record(
+    state: &State,
+    node: &Node,
+    new: &NodeSpec,
+    project: Option<&str>,
+) -> Option<Event> {
     let before = keys(state, node);
     let is_owners = |key: &&str| match new.driver_info.get(*key) {
         None => false,
-        value if value != node.spec.driver_info.get(*key) => terms.project.is_some(),
+        value if value != node.spec.driver_info.get(*key) => project.is_some(),
         Some(_) => before.contains(key) && new.owner == node.spec.owner,
     };
     let after: Vec<_> = RAMDISK_KEYS.into_iter().filter(is_owners).collect();

@@ -4,29 +4,28 @@
 //! that check the deployment's sources. The node passes `available` within one command, so no
 //! allocation can take it.
 
-use super::decision::Decision;
 use super::provision::{self, deployment_started};
-use crate::machine::{Command, Event, ProvisionVerb, State, Subject};
+use crate::machine::{Command, Event, State};
+use crate::model::RequestError;
 use crate::model::ids::PlanId;
 use crate::model::node::{
     DeploymentSpec, Node, Plan, PlannedStep, ProvisionState, Step, StepStatus, Verb,
 };
-use crate::model::order::Terms;
 
 fn checks_source(planned: &PlannedStep) -> bool {
     matches!(planned.step, Step::PrepareImage | Step::PinContainer | Step::PrepareKickstart)
 }
 
+/// `provided` are the events of the cleaning alone.
 pub(super) fn request(
     state: &State,
     command: &Command,
     node: &Node,
     spec: &DeploymentSpec,
-) -> Decision {
-    let provided =
-        provision::decide(state, command, node, &ProvisionVerb::Provide, &Terms::default())?;
+    provided: Vec<Event>,
+) -> Result<Vec<Event>, RequestError> {
     let mut events = vec![provision::checked_request(state, command.id, node, Verb::Deploy, spec)?];
-    events.extend(provided.into_iter().map(|(_, event)| event));
+    events.extend(provided);
     let deploy = state.deploy_plan(command.id, node, spec);
     if let [.., Event::ProvisionStateChanged { target, .. }, Event::PlanStarted { plan }] =
         events.as_mut_slice()
@@ -36,7 +35,7 @@ pub(super) fn request(
     } else {
         events.extend(deployment_started(node, ProvisionState::Available, Verb::Deploy, deploy));
     }
-    Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
+    Ok(events)
 }
 
 /// The events that follow the end of cleaning.

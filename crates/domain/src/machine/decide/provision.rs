@@ -5,77 +5,83 @@ use uuid::{Builder, Uuid, Version};
 use super::decision::Decision;
 use super::node::refuse_protected;
 use crate::machine::rules::cleaning::{interface_of, is_cleaned};
-use crate::machine::{Command, Event, ProvisionVerb, State, Subject};
+use crate::machine::{Command, Event, State, Subject};
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{
     DeployInterface, Deployment, DeploymentSpec, Node, NodeSpec, POWER_CHANGE_LIMIT, Plan,
     PlanKind, PlannedStep, PowerTarget, ProvisionState, Step, Trigger, Verb, check_clean_steps,
     check_service_steps,
 };
-use crate::model::order::Terms;
+use crate::model::order::{Action, DeployOrder};
+use crate::model::tenure::InheritedLabels;
 use crate::model::{ErrorKind, Invalid, RequestError};
 
-pub(super) fn decide(
-    state: &State,
-    command: &Command,
-    node: &Node,
-    verb: &ProvisionVerb,
-    terms: &Terms,
-) -> Decision {
-    let name = verb_of(verb);
+pub(super) fn decide(state: &State, command: &Command, node: &Node, verb: &Action) -> Decision {
+    let Some(name) = verb.verb() else { unreachable!("{verb:?} is no provision verb") };
     if name == Verb::Abort && state.has_failed_before_writing(node) {
         return revert(state, command, node);
     }
-    if let ProvisionVerb::Adopt(spec) = verb
+    if let Action::Adopt(order) = verb
         && state.can_adopt_again(node)
     {
         refuse_protected(node, name.as_str())?;
         let mut events = vec![Event::DeploymentCleared {}];
-        events.extend(adopt(state, command, node, spec)?);
+        events.extend(adopt(state, command, node, &order.spec)?);
         return Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect());
     }
     let to = after(node, name)?;
     check_interfaces(node, verb)?;
     let events = match verb {
-        ProvisionVerb::Manage if to == ProvisionState::Verifying => {
+        Action::Manage if to == ProvisionState::Verifying => {
             vec![change(node, name, to), started(Plan::verify(command.id))]
         }
-        ProvisionVerb::Manage if node.provision.state == ProvisionState::AdoptFailed => {
+        Action::Manage if node.provision.state == ProvisionState::AdoptFailed => {
             vec![Event::DeploymentCleared {}, change(node, name, to)]
         }
-        ProvisionVerb::Manage => vec![change(node, name, to)],
-        ProvisionVerb::Inspect => {
+        Action::Manage => vec![change(node, name, to)],
+        Action::Inspect => {
             let is_out_of_band = node.spec.interface("inspect").ends_with("redfish");
             let plan = if is_out_of_band { Plan::inspect_out_of_band } else { Plan::inspect };
             vec![change(node, name, to), started(plan(command.id))]
         }
-        ProvisionVerb::Adopt(spec) => adopt(state, command, node, spec)?,
-        ProvisionVerb::Clean(steps) => {
+        Action::Adopt(order) => adopt(state, command, node, &order.spec)?,
+        Action::Clean(steps) => {
             refuse_in_maintenance(node, name)?;
             clean(state, command, node, to, steps)?
         }
-        ProvisionVerb::Provide => provide(state, command, node, to)?,
-        ProvisionVerb::Deploy(spec) => {
-            deploy(state, command.id, node, name, command.id, spec, terms)?
+        Action::Provide => provide(state, command, node, to)?,
+        Action::ProvideAndDeploy(order) => {
+            let provided = provide(state, command, node, to)?;
+            super::provide_and_deploy::request(state, command, node, &order.spec, provided)?
         }
-        ProvisionVerb::Rebuild(spec) => rebuild(state, command, node, spec.as_deref(), terms)?,
-        ProvisionVerb::Undeploy => {
+        Action::Deploy(order) | Action::Rebuild(order) => {
+            if name == Verb::Rebuild {
+                refuse_protected(node, name.as_str())?;
+            }
+            let (id, spec) = match order.is_repeat {
+                true => repeated(state, node, command.id)?,
+                false => (command.id, order.spec.clone()),
+            };
+            let labels = state.labels_of(node, command.project.as_deref(), verb);
+            deploy(state, command.id, node, name, id, &spec, labels.as_ref())?
+        }
+        Action::Undeploy => {
             refuse_protected(node, name.as_str())?;
             replaced(node, name, to, Plan::undeploy(command.id, is_left_running(state, node)))
         }
-        ProvisionVerb::Rescue { password_hash } => {
+        Action::Rescue { password_hash } => {
             refuse_in_maintenance(node, name)?;
             let password_hash = password_hash.clone();
             let mut events = vec![Event::RescueRequested { password_hash }];
             events.extend(replaced(node, name, to, Plan::rescue(command.id)));
             events
         }
-        ProvisionVerb::Unrescue => {
+        Action::Unrescue => {
             refuse_in_maintenance(node, name)?;
             let plan = Plan::unrescue(command.id, interface_of(node));
             replaced(node, name, to, way_back(state, node, plan))
         }
-        ProvisionVerb::Service(steps) => {
+        Action::Service(steps) => {
             refuse_in_maintenance(node, name)?;
             check_service_steps("service_steps", steps)?;
             let is_running = runs_instance(node) || state.is_system_untouched(node.id);
@@ -86,8 +92,9 @@ pub(super) fn decide(
                 Plan::service(command.id, steps, interface_of(node), is_running),
             )
         }
-        ProvisionVerb::Unhold => super::step::unheld(state, command, node)?,
-        ProvisionVerb::Abort => abort(state, command, node, to)?,
+        Action::Unhold => super::step::unheld(state, command, node)?,
+        Action::Abort => abort(state, command, node, to)?,
+        Action::Stage(_) | Action::Power { .. } | Action::Management(_) => Vec::new(),
     };
     Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
 }
@@ -107,24 +114,26 @@ fn adopt(
 }
 
 /// Refuses work that needs an interface that the node has switched off.
-fn check_interfaces(node: &Node, verb: &ProvisionVerb) -> Result<(), Invalid> {
+fn check_interfaces(node: &Node, verb: &Action) -> Result<(), Invalid> {
     let check = |kind: &str| node.spec.check_enabled(kind);
     match verb {
-        ProvisionVerb::Inspect => check("inspect"),
-        ProvisionVerb::Rescue { .. } => check("rescue"),
-        ProvisionVerb::Clean(steps) => steps.iter().try_for_each(|step| check(step.interface())),
-        ProvisionVerb::Service(steps) => {
-            steps.iter().try_for_each(|step| check(step.by_interface().0))
-        }
-        ProvisionVerb::Manage
-        | ProvisionVerb::Adopt(_)
-        | ProvisionVerb::Provide
-        | ProvisionVerb::Deploy(_)
-        | ProvisionVerb::Rebuild(_)
-        | ProvisionVerb::Undeploy
-        | ProvisionVerb::Abort
-        | ProvisionVerb::Unrescue
-        | ProvisionVerb::Unhold => Ok(()),
+        Action::Inspect => check("inspect"),
+        Action::Rescue { .. } => check("rescue"),
+        Action::Clean(steps) => steps.iter().try_for_each(|step| check(step.interface())),
+        Action::Service(steps) => steps.iter().try_for_each(|step| check(step.by_interface().0)),
+        Action::Manage
+        | Action::Adopt(_)
+        | Action::Provide
+        | Action::Deploy(_)
+        | Action::Rebuild(_)
+        | Action::Undeploy
+        | Action::Abort
+        | Action::Unrescue
+        | Action::ProvideAndDeploy(_)
+        | Action::Stage(_)
+        | Action::Power { .. }
+        | Action::Management(_)
+        | Action::Unhold => Ok(()),
     }
 }
 
@@ -166,26 +175,18 @@ pub(super) fn deploy_in_turn(
     id: PlanId,
     node: &Node,
     verb: Verb,
-    spec: &DeploymentSpec,
-    terms: &Terms,
+    order: &DeployOrder,
     awaits_boot: bool,
 ) -> Result<Vec<Event>, RequestError> {
-    check_turn(state, node, verb, spec)?;
-    let mut spec = spec.clone();
-    if terms.node_network_data {
-        spec.config_drive.get_or_insert_default().network_data = Some(node.own_network_data()?);
-    }
-    if verb == Verb::Rebuild {
-        spec = inherited(state, node, &spec, terms)?;
-    }
+    let mut spec = order.spec.clone();
     let awaits_boot = awaits_boot && spec.boot_timeout_seconds.is_none() && spec.boots_system();
     // The config drive tells cloud-init to report in. A ramdisk's BMC may have no drive for it.
     if awaits_boot && spec.detected().deploy_interface != DeployInterface::Ramdisk {
         spec.config_drive.get_or_insert_default();
     }
-    let mut events = deploy(state, id, node, verb, id, &spec, terms)?;
-    for event in events.iter_mut().filter(|_| awaits_boot) {
-        if let Event::PlanStarted { plan } = event {
+    let mut events = deploy(state, id, node, verb, id, &spec, order.labels.as_ref())?;
+    for event in &mut events {
+        if awaits_boot && let Event::PlanStarted { plan } = event {
             let wait = Step::WaitForBoot(DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS);
             plan.steps.push(PlannedStep::new(wait));
         }
@@ -200,43 +201,27 @@ fn replaced(node: &Node, verb: Verb, to: ProvisionState, plan: Plan) -> Vec<Even
     events
 }
 
-fn rebuild(
-    state: &State,
-    command: &Command,
-    node: &Node,
-    spec: Option<&DeploymentSpec>,
-    terms: &Terms,
-) -> Result<Vec<Event>, RequestError> {
-    refuse_protected(node, Verb::Rebuild.as_str())?;
-    let held = node
-        .deployment
-        .as_ref()
-        .zip(spec.is_none().then(|| state.repeated_request(node)).flatten());
-    let (id, spec) = match (spec, held) {
-        (Some(spec), _) => (command.id, inherited(state, node, spec, terms)?),
-        (None, Some((held, spec))) => {
-            state.check_repeat(node)?;
-            (repeated(held.id, command.id), spec)
-        }
-        (None, None) => {
-            let reason = format!("is required: node {} holds none to repeat", node.label());
-            return Err(Invalid::new("deployment", "", reason).into());
-        }
-    };
-    deploy(state, command.id, node, Verb::Rebuild, id, &spec, terms)
-}
-
-/// The id for a repeat of the deployment `held`. Version 8 ids come from `bessemer apply`, which
+/// The id and the request for a repeat of the node's deployment. The request is the stored one,
+/// whose sealed values are those of its source's rights. Version 8 ids come from `bessemer apply`, which
 /// recognises the running deployment by their first half, a digest of the manifest's request. That
 /// half is preserved.
-fn repeated(held: PlanId, command: CommandId) -> PlanId {
-    if held.as_uuid().get_version() != Some(Version::Custom) {
-        return command;
+fn repeated(
+    state: &State,
+    node: &Node,
+    command: CommandId,
+) -> Result<(PlanId, DeploymentSpec), Invalid> {
+    let (Some(held), Some(spec)) = (&node.deployment, state.repeated_request(node)) else {
+        let reason = format!("is required: node {} holds none to repeat", node.label());
+        return Err(Invalid::new("deployment", "", reason));
+    };
+    state.check_repeat(node)?;
+    if held.id.as_uuid().get_version() != Some(Version::Custom) {
+        return Ok((command, spec));
     }
-    let (digest, _) = held.as_uuid().as_u64_pair();
+    let (digest, _) = held.id.as_uuid().as_u64_pair();
     let (_, random) = command.as_uuid().as_u64_pair();
     let bytes = Uuid::from_u64_pair(digest, random).into_bytes();
-    PlanId::new(Builder::from_custom_bytes(bytes).into_uuid())
+    Ok((PlanId::new(Builder::from_custom_bytes(bytes).into_uuid()), spec))
 }
 
 /// Aborts the work in progress. If the work has ended without returning the machine to its deployed
@@ -289,24 +274,6 @@ fn way_back(state: &State, node: &Node, reboot: Plan) -> Plan {
         return Plan::power_on(reboot.id, reboot.kind);
     }
     reboot
-}
-
-pub(super) const fn verb_of(verb: &ProvisionVerb) -> Verb {
-    match verb {
-        ProvisionVerb::Manage => Verb::Manage,
-        ProvisionVerb::Inspect => Verb::Inspect,
-        ProvisionVerb::Adopt(_) => Verb::Adopt,
-        ProvisionVerb::Clean(_) => Verb::Clean,
-        ProvisionVerb::Provide => Verb::Provide,
-        ProvisionVerb::Deploy(_) => Verb::Deploy,
-        ProvisionVerb::Rebuild(_) => Verb::Rebuild,
-        ProvisionVerb::Undeploy => Verb::Undeploy,
-        ProvisionVerb::Abort => Verb::Abort,
-        ProvisionVerb::Rescue { .. } => Verb::Rescue,
-        ProvisionVerb::Unrescue => Verb::Unrescue,
-        ProvisionVerb::Service(_) => Verb::Service,
-        ProvisionVerb::Unhold => Verb::Unhold,
-    }
 }
 
 fn provide(
@@ -403,13 +370,13 @@ fn deploy(
     verb: Verb,
     id: PlanId,
     spec: &DeploymentSpec,
-    terms: &Terms,
+    labels: Option<&InheritedLabels>,
 ) -> Result<Vec<Event>, RequestError> {
     check_no_system(state, node, verb).map_err(|reason| {
         Invalid::new("node", &node.label(), format!("{reason}; `abort` returns to it"))
     })?;
     let mut events = vec![checked_request(state, id, node, verb, spec)?];
-    state.check_same_tenant(node, terms)?;
+    state.check_same_tenant(node, labels)?;
     let plan = state.deploy_plan(plan, node, spec);
     events.extend(deployment_started(node, node.provision.state, verb, plan));
     Ok(events)
@@ -525,15 +492,6 @@ fn started(plan: Plan) -> Event {
 pub(super) fn power_off(state: &State) -> Event {
     let until = state.now() + POWER_CHANGE_LIMIT;
     Event::PowerRequested { target: PowerTarget::Off, until, boot_device: None }
-}
-
-fn inherited(
-    state: &State,
-    node: &Node,
-    spec: &DeploymentSpec,
-    terms: &Terms,
-) -> Result<DeploymentSpec, Invalid> {
-    state.inherit(node, None, terms, spec.clone())
 }
 
 /// Returns to the previous deployment. One that was stopped is booted, as after a service.

@@ -327,7 +327,8 @@ impl CurrentStep<'_> {
     fn refusal(&self, state: &State, result: &StepResult) -> Option<(&'static str, String)> {
         if state
             .rollout_of(self.node)
-            .is_some_and(|(_, mut terms)| !terms.content.learn(self.node, result))
+            .and_then(|rollout| rollout.spec.order())
+            .is_some_and(|order| !order.content.clone().learn(self.node, result))
         {
             let message = "the source has changed since another node of the rollout resolved it";
             return Some((Reason::ImageChanged.as_str(), message.to_owned()));

@@ -2,6 +2,7 @@
 
 mod name;
 mod record;
+mod rollout;
 #[cfg(test)]
 mod schema;
 mod subject;
@@ -26,12 +27,11 @@ use crate::model::node::{
     MachineModel, ManagementChange, NodeSpec, Plan, PowerCause, PowerState, PowerTarget,
     ProvisionState, RequestedStep, StagedImage, StepResult, SystemIdentity, Trigger,
 };
-use crate::model::operation::{OperationId, OperationResult, Order};
-use crate::model::order::Terms;
+use crate::model::operation::{AcceptedOrder, OperationId, OperationResult};
 use crate::model::port::PortSpec;
 use crate::model::portgroup::PortgroupSpec;
 use crate::model::progress::Checkpoint;
-use crate::model::rollout::{RolloutPlan, RolloutSpec, Schedule, Standing};
+use crate::model::rollout::{RolloutPlan, Schedule, Standing};
 use crate::model::site::SiteChange;
 use crate::model::template::TemplateSpec;
 use crate::model::tenure::{Item, Tenure, Transfer};
@@ -39,6 +39,7 @@ use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use crate::model::{FeatureLevel, Revision, Timestamp, Topic};
 
 pub use self::record::{EventRecord, SealedEvent};
+pub use self::rollout::{RecordedBinding, RecordedRollout};
 pub use self::subject::Subject;
 
 /// An event's type and data. Names are stored permanently: never rename or reuse one.
@@ -496,7 +497,7 @@ pub enum Event {
     #[serde(rename = "rollout.created")]
     RolloutCreated {
         /// The spec that the caller supplied.
-        spec: Box<RolloutSpec>,
+        spec: Box<RecordedRollout>,
         /// The selected and the skipped nodes.
         plan: Box<RolloutPlan>,
     },
@@ -671,7 +672,7 @@ pub enum Event {
     #[serde(rename = "rollout.terms_recorded")]
     RolloutTermsRecorded {
         /// The terms.
-        terms: Box<Terms>,
+        terms: Box<RecordedBinding>,
     },
     /// The deployment's checksum file was read, for an image that the agent downloads itself.
     #[serde(rename = "node.source_resolved")]
@@ -788,7 +789,7 @@ pub enum Event {
     #[serde(rename = "node.operation_started")]
     OperationStarted {
         /// The order.
-        order: Box<Order>,
+        order: Box<AcceptedOrder>,
     },
     /// A step is about to change the power or the boot settings of the deployed system.
     #[serde(rename = "node.system_interrupted")]

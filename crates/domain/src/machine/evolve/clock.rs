@@ -14,8 +14,10 @@ impl State {
         for id in self.conductors.keys().cloned().collect::<Vec<_>>() {
             self.conductors[&id].since = self.conductors[&id].since.min(to);
         }
-        for (id, expiry) in self.allocation_expiries.clone() {
-            self.allocation_expiries[&id].at = expiry.at.min(to + expiry.ttl());
+        for id in &self.indexes.expiring_allocations {
+            if let Some(expiry) = &mut self.allocations[id].expiry {
+                expiry.at = expiry.at.min(to + expiry.ttl());
+            }
         }
         for id in self.rollouts.keys().copied().collect::<Vec<_>>() {
             self.rollouts[&id].created_at = self.rollouts[&id].created_at.min(to);

@@ -1,6 +1,8 @@
 //! Folds events into the state. Events are facts, so nothing is validated here.
 
+mod allocation;
 mod clock;
+mod conductor;
 mod firmware;
 mod rollout;
 
@@ -10,9 +12,7 @@ use crate::machine::Restored;
 use crate::machine::record::{NodeChange, NodeRecord};
 use crate::machine::{Event, EventRecord, SealedEvent, State, Subject, Tip};
 use crate::model::EventHash;
-use crate::model::allocation::Allocation;
-use crate::model::conductor::{Conductor, Registration};
-use crate::model::ids::{AllocationId, CommandId, ConductorId, NodeId};
+use crate::model::ids::{CommandId, NodeId};
 use crate::model::site::{Credential, Phase};
 
 /// A resource's spec after an event; `None` if the event deletes it.
@@ -152,9 +152,10 @@ impl State {
         if let Event::AutomatedCleanSet { enabled } = record.event {
             self.automated_clean = Some(enabled);
         }
-        if let Event::HttpUrlChanged { conductor, url } = &record.event {
-            self.http_urls.remove(conductor);
-            self.http_urls.extend(url.clone().map(|url| (conductor.clone(), url)));
+        if let Event::HttpUrlChanged { conductor, url } = &record.event
+            && let Some(conductor) = self.conductors.get_mut(conductor)
+        {
+            conductor.http_url.clone_from(url);
         }
         self.cluster_version = record.sequence;
     }
@@ -215,93 +216,5 @@ impl State {
             indexes.identify(id, old_uuid, known.node.system_uuid());
         }
         indexes.offer(id, known.node.offer_key());
-    }
-
-    fn fold_allocation(&mut self, id: AllocationId, record: &EventRecord) {
-        if let Event::AllocationCreated { spec, outcome } = &record.event {
-            if let Some(name) = &spec.name {
-                self.indexes.allocation_by_name.insert(name.clone(), id);
-            }
-            let made = Allocation {
-                id,
-                version: record.sequence,
-                spec: (**spec).clone(),
-                outcome: outcome.clone(),
-                created_at: record.at,
-                updated_at: record.at,
-            };
-            self.deleted_allocations.remove(&id);
-            self.forgotten_allocations.remove(&id);
-            self.allocations.insert(id, made);
-        }
-        if let Event::AllocationUpdated { spec } = &record.event
-            && let Some(allocation) = self.allocations.get_mut(&id)
-        {
-            let by_name = &mut self.indexes.allocation_by_name;
-            if let Some(before) = &allocation.spec.name {
-                by_name.remove(before);
-            }
-            by_name.extend(spec.name.clone().map(|name| (name, id)));
-            allocation.spec = (**spec).clone();
-        }
-        if let Event::AllocationGrouped { membership } = &record.event {
-            self.allocation_groups.insert(id, (**membership).clone());
-        }
-        if let Event::AllocationExpiryChanged { expiry } = record.event {
-            self.allocation_expiries.remove(&id);
-            self.allocation_expiries.extend(expiry.map(|expiry| (id, expiry)));
-        }
-        if let Some(allocation) = self.allocations.get_mut(&id) {
-            allocation.version = record.sequence;
-            allocation.updated_at = record.at;
-        }
-        if matches!(record.event, Event::AllocationDeleted {}) {
-            self.allocation_groups.remove(&id);
-            self.allocation_expiries.remove(&id);
-            let gone = self.allocations.remove(&id);
-            if let Some(name) = gone.and_then(|gone| gone.spec.name) {
-                self.indexes.allocation_by_name.remove(&name);
-            }
-            self.deleted_allocations.insert(id, record.sequence);
-        }
-    }
-
-    fn fold_conductor(&mut self, id: &ConductorId, record: &EventRecord) {
-        if let Event::ConductorRegistered { registration } = &record.event {
-            let draining = self.conductor(id).is_some_and(|known| known.draining);
-            let conductor = Conductor { draining, ..registered(id, registration, record) };
-            self.conductors.insert(id.clone(), conductor);
-            self.forgotten_conductors.remove(id);
-        } else if matches!(record.event, Event::ConductorForgotten {}) {
-            self.conductors.remove(id);
-            self.publishers.remove(id);
-            self.forgotten_conductors.insert(id.clone(), record.sequence);
-        } else if let Some(conductor) = self.conductors.get_mut(id) {
-            if matches!(
-                record.event,
-                Event::ConductorDrainStarted {} | Event::ConductorDrainEnded {}
-            ) {
-                conductor.draining = record.event == Event::ConductorDrainStarted {};
-            } else if let Event::PublishingChanged { target } = record.event {
-                self.publishers.remove(id);
-                self.publishers.extend(target.map(|target| (id.clone(), target)));
-            } else {
-                conductor.online = false;
-                conductor.since = record.at;
-            }
-            conductor.version = record.sequence;
-        }
-        self.rebuild_rings();
-    }
-}
-
-fn registered(id: &ConductorId, registration: &Registration, record: &EventRecord) -> Conductor {
-    Conductor {
-        id: id.clone(),
-        version: record.sequence,
-        registration: registration.clone(),
-        online: true,
-        since: record.at,
-        draining: false,
     }
 }

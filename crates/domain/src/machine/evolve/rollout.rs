@@ -11,16 +11,11 @@ impl State {
     pub(crate) fn fold_rollout(&mut self, id: RolloutId, record: &EventRecord) {
         if matches!(record.event, Event::RolloutForgotten {}) {
             self.rollouts.remove(&id);
-            self.rollout_terms.remove(&id);
-            self.rollout_turns.remove(&id);
             self.forgotten_rollouts.insert(id, record.sequence);
             return;
         }
-        if let Event::RolloutTermsRecorded { terms } = &record.event {
-            self.rollout_terms.insert(id, (**terms).clone());
-        }
         if let Event::RolloutCreated { spec, plan } = &record.event {
-            let (spec, plan) = ((**spec).clone(), (**plan).clone());
+            let (spec, plan) = ((**spec).clone().into_spec(), (**plan).clone());
             let rollout = Rollout::new(id, spec, plan, record.actor.clone(), record.at);
             self.rollouts.insert(id, rollout);
         }
@@ -32,14 +27,10 @@ impl State {
         {
             self.indexes.rolling.remove(&(node, id));
         }
-        if let Event::RolloutScheduled { schedule } = &record.event {
-            self.rollout_turns.insert(id, Turns::new(Arc::clone(schedule)));
-        }
-        if let Some(turns) = self.rollout_turns.get_mut(&id) {
-            fold_turns(turns, &record.event);
-        }
         if let Some(rollout) = self.rollouts.get_mut(&id) {
+            fold_request(rollout, &record.event);
             fold_progress(rollout, &record.event, record.at);
+            rollout.turns.iter_mut().for_each(|turns| fold_turns(turns, &record.event));
             rollout.version = record.sequence;
             rollout.updated_at = record.at;
         }
@@ -86,21 +77,37 @@ fn fold_progress(rollout: &mut Rollout, event: &Event, at: Timestamp) {
         plan.nodes.retain(|other| other != node);
         plan.skipped.push(NotDeployed { node: *node, reason: reason.clone() });
     }
-    if let Event::RolloutResealed { request } = event {
-        let spec = Arc::make_mut(&mut rollout.spec);
-        spec.deployment.clone_from(&request.spec);
-        if let Some((url, sealed)) = spec.health_url_mut().zip(request.health_url.as_ref()) {
-            url.clone_from(sealed);
-        }
-    }
-    if let Event::RolloutDriveResealed { config_drive } = event {
-        Arc::make_mut(&mut rollout.spec).deployment.config_drive = Some((**config_drive).clone());
-    }
     if let Event::RolloutStateChanged { standing } = event {
         if *standing == Standing::Running {
             rollout.pardoned = rollout.failures.len();
         }
         rollout.standing = standing.clone();
         rollout.since = at;
+    }
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events leave the request as it is")]
+fn fold_request(rollout: &mut Rollout, event: &Event) {
+    let spec = &mut rollout.spec;
+    match event {
+        Event::RolloutScheduled { schedule } => {
+            rollout.turns = Some(Turns::new(Arc::clone(schedule)));
+        }
+        Event::RolloutTermsRecorded { terms } => (**terms).clone().apply_to(Arc::make_mut(spec)),
+        Event::RolloutResealed { request } => {
+            let spec = Arc::make_mut(spec);
+            if let Some(order) = spec.order_mut() {
+                order.spec.clone_from(&request.spec);
+            }
+            if let (Some(url), Some(sealed)) = (spec.health_url_mut(), &request.health_url) {
+                url.clone_from(sealed);
+            }
+        }
+        Event::RolloutDriveResealed { config_drive } => {
+            if let Some(order) = Arc::make_mut(spec).order_mut() {
+                order.spec.config_drive = Some((**config_drive).clone());
+            }
+        }
+        _ => {}
     }
 }

@@ -9,6 +9,7 @@ use super::NodeChange;
 use super::warnings::Warnings;
 use crate::machine::{Event, Hold};
 use crate::model::Topic;
+use crate::model::json::is_default;
 use crate::model::kexec::KexecPhase;
 use crate::model::node::{
     AgentBinding, EarlyBoot, IdleAgent, ManagementChange, Node, Plan, PlanKind, PowerState,
@@ -17,16 +18,21 @@ use crate::model::node::{
 
 const REVOKED_TOKENS_MAX: usize = 4;
 
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Agent {
     /// SHA-256 of the most recently revoked agent tokens, newest first.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) revoked_tokens: Vec<String>,
     /// Whether the node's boot settings have changed since its idle agent was booted. No plan
     /// reuses such an agent, but the idle timeout needs it to respond.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_outdated: bool,
     /// Set for a node whose ports are managed.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) boot: Option<AgentBoot>,
     /// Set while a deployment that has asked for kexec is in progress.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) kexec: Option<KexecPhase>,
 }
 

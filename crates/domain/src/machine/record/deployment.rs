@@ -1,21 +1,29 @@
 //! The node's deployment. Writes `deployment` and `machine.staged`.
 
+use serde::{Deserialize, Serialize};
+
 use super::NodeChange;
 use super::system::System;
 use crate::machine::Event;
+use crate::model::json::is_default;
 use crate::model::node::{
     Deployment, Disk, ImageChecksum, InstallerReport, Node, PlanKind, Step, StepResult,
 };
 use crate::model::url_secrets::UrlSecrets;
 
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct DeploymentParts {
     /// The disk that it writes to.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) root_disk: Option<Disk>,
     /// The disk of the system before, if it writes to another.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) left_disk: Option<Box<Disk>>,
     /// The digest that the checksum file listed, for an image that the agent downloads itself.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) source_checksum: Option<ImageChecksum>,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) url_secrets: UrlSecrets,
 }
 

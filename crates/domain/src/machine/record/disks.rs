@@ -2,30 +2,41 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::disks::{Hints, has_operator, selected};
+use crate::model::json::is_default;
 use crate::model::node::{
     Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, Step, StepResult,
 };
 use crate::model::progress::Checkpoint;
 use crate::model::survey::{Location, PreviewedDisks, RootVolume, Source, Survey};
 
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Disks {
     /// The protection entries that name a position, such as `/dev/sdb`, each with the disk that was
     /// first seen there.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) protected: Vec<(Hints, Disk)>,
     /// Whether the running order came with a preview, whose disks no agent has confirmed yet.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) await_confirmation: bool,
     /// The last survey.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) survey: Option<Arc<Survey>>,
     /// The disks of earlier surveys that it lacks, until an erase report has named them.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) missing: Vec<Disk>,
     /// Whether no system has had the machine since its disks were last erased.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_erased: bool,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) root_volume: Option<Box<RootVolume>>,
     /// The fates to which the running order is held.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) previewed: Option<Box<PreviewedDisks>>,
 }
 

@@ -1,15 +1,21 @@
 //! The erasures of the machine's disks.
 
+use serde::{Deserialize, Serialize};
+
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::erasure::ChainedReport;
+use crate::model::json::is_default;
 use crate::model::node::{Node, PlanKind, Trigger, Verb};
 
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Erasures {
     /// The last report. It is kept in the state, so that it outlives event retention.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) last: Option<ChainedReport>,
     /// The caller whose order has led to the cleaning in progress.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) ordered_by: Option<String>,
 }
 

@@ -2,24 +2,33 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::Timestamp;
+use crate::model::json::is_default;
 use crate::model::node::{FirmwareComponent, Node, PlanKind, Trigger};
 use crate::model::observation::updated_note;
 use crate::model::progress::Checkpoint;
 
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct FirmwareUpdates {
     /// Whether a plan with an update has started, and no plan has succeeded since.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) may_be_running: bool,
     /// The version that an update has last installed, and when, by component.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) installed: BTreeMap<String, (String, Timestamp)>,
     /// The digest of the recorded values. Conductors have only this.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) digest: Option<String>,
     /// Whether the last plan is a service or a manual cleaning that has started the machine.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_restarted: bool,
     /// Whether the last plan has sent an image.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_flashed: bool,
 }
 

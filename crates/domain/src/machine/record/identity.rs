@@ -1,20 +1,28 @@
 //! The machine that the node stands for. Writes `machine.identity`, `model`, `boot_seconds`,
 //! `boot_token_digest` and `lookup_conflict`.
 
+use serde::{Deserialize, Serialize};
+
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::ids::NodeId;
+use crate::model::json::is_default;
 use crate::model::node::{BmcTarget, Duplicate, Node, SystemIdentity};
 
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Identity {
     /// The identity in the machine's firmware, which can differ from the one that its BMC reports.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) of_agent: Option<SystemIdentity>,
     /// Set while another node holds the machine.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) duplicate: Option<Duplicate>,
     /// The node to which an operator has moved this node's board.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) moved_to: Option<NodeId>,
     /// The path of the machine at the node's BMC address.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) system: Option<String>,
 }
 

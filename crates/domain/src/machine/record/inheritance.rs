@@ -29,10 +29,6 @@ pub(crate) struct Inheritance {
 }
 
 impl Inheritance {
-    pub(super) fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-
     /// `ended` is the previous deployment, if this event ends the way back to it.
     pub(crate) fn fold(
         &mut self,

@@ -25,13 +25,14 @@ pub(crate) mod power;
 pub(crate) mod source_rights;
 mod sparse;
 mod storage;
-mod stored;
 pub(crate) mod system;
 pub(crate) mod tenures;
 pub(crate) mod warnings;
 mod work;
 
 use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{NodeId, NodeName};
 use crate::model::node::StoredRequest;
@@ -46,15 +47,15 @@ pub(crate) use self::change::NodeChange;
 pub use self::hold::Hold;
 pub(crate) use self::parts::Parts;
 pub(crate) use self::storage::Storage;
-pub use self::stored::StoredParts;
 pub(crate) use self::tenures::Tenures;
 pub(crate) use self::work::StepProgress;
 
 /// Everything that is recorded about a node.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NodeRecord {
     pub(crate) node: Arc<Node>,
     /// `None` while all parts are empty, as they are for a node that was only enrolled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     parts: Option<Arc<Parts>>,
 }
 
@@ -99,26 +100,8 @@ impl NodeRecord {
         Self { node: Arc::new(node), parts: None }
     }
 
-    pub(crate) fn from_stored(
-        node: Arc<Node>,
-        parts: Option<StoredParts>,
-        progress: Option<StepProgress>,
-    ) -> Self {
-        let mut record = Self { node, parts: None };
-        if parts.is_some() || progress.is_some() {
-            record.parts = Some(Arc::new(Parts::from_stored(parts.unwrap_or_default(), progress)));
-        }
-        record
-    }
-
     pub(crate) fn parts(&self) -> &Parts {
         self.parts.as_deref().unwrap_or_else(|| Parts::empty())
-    }
-
-    /// The private parts as a snapshot stores them.
-    #[must_use]
-    pub fn stored_parts(&self) -> StoredParts {
-        self.parts().to_stored()
     }
 
     /// The other node that holds this node's machine.

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, LazyLock};
 
+use serde::{Deserialize, Serialize};
+
 use super::agent::Agent;
-use super::deployment::DeploymentParts;
-use super::disks::Disks;
 use super::erasure::Erasures;
 use super::firmware::FirmwareUpdates;
 use super::identity::Identity;
@@ -14,32 +14,47 @@ use super::sparse::Sparse;
 use super::tenures::{Tenures, deployments};
 use super::warnings::Warnings;
 use super::work::Work;
-use super::{NodeChange, StepProgress, Storage, hold};
+use super::{NodeChange, Storage, hold};
 use super::{bmc, faults, network, source_rights, warnings};
-use crate::machine::{Event, Hold, StoredParts};
+use crate::machine::{Event, Hold};
 use crate::model::ids::CommandId;
+use crate::model::json::is_default;
 use crate::model::network::Attachment;
 use crate::model::node::{
     ConfigDrive, Deployment, DriveSlot, Node, PlanKind, SeenBoot, StoredRequest,
 };
 
-/// The private parts of a node's record.
-#[derive(Debug, Clone, Default, PartialEq)]
+/// The private parts of a node's record. Snapshots store the names of all their fields.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Parts {
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) identity: Identity,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) agent: Agent,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) storage: Storage,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) inheritance: Inheritance,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_power_from_backup: bool,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) seen_boot: Option<SeenBoot>,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) firmware: FirmwareUpdates,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) network: Sparse<Attachment>,
-
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) tenures: Tenures,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) source_rights: RightsById,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) erasure: Erasures,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) work: Work,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) hold: Option<Hold>,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) warnings: Warnings,
 }
 
@@ -152,137 +167,6 @@ impl Parts {
                 node.spec = Arc::clone(spec);
             }
             _ => {}
-        }
-    }
-}
-
-impl Parts {
-    /// Without the step's progress, which snapshots have in a map of its own.
-    pub(crate) fn to_stored(&self) -> StoredParts {
-        // No pattern has `..`, so a new field does not compile until it is stored.
-        let Self {
-            identity: Identity { of_agent, duplicate, moved_to, system: bmc_system },
-            agent: Agent { revoked_tokens, is_outdated, boot, kexec },
-            storage: Storage { disks, system, deployment },
-            inheritance,
-            is_power_from_backup,
-            seen_boot,
-            firmware:
-                FirmwareUpdates { may_be_running, installed, digest, has_restarted, has_flashed },
-            network,
-            tenures,
-            source_rights,
-            erasure: Erasures { last, ordered_by },
-            work: Work { progress: _, step_notes, inspected_at },
-            hold,
-            warnings,
-        } = self.clone();
-        let Disks {
-            protected,
-            await_confirmation,
-            survey,
-            missing,
-            is_erased,
-            root_volume,
-            previewed,
-        } = disks;
-        let DeploymentParts { root_disk, left_disk, source_checksum, url_secrets } = deployment;
-        StoredParts {
-            agent_identity: of_agent,
-            revoked_tokens,
-            warnings,
-            hold,
-            is_idle_agent_outdated: is_outdated,
-            last_erasure: last,
-            cleaning_ordered_by: ordered_by,
-            step_notes,
-            may_be_flashing: may_be_running,
-            flashed: installed,
-            firmware_digest: digest,
-            has_restarted,
-            has_flashed,
-            inspected_at,
-            network: network.into_inner(),
-
-            tenures,
-            inheritance,
-            duplicate,
-            moved_to,
-            bmc_system,
-            seen_boot,
-            is_power_from_backup,
-            agent_boot: boot,
-            kexec,
-            source_rights,
-            protected_disks: protected,
-            expects_disks: await_confirmation,
-            survey,
-            missing_disks: missing,
-            is_erased,
-            root_volume,
-            previewed_disks: previewed,
-            system,
-            root_disk,
-            left_disk,
-            source_checksum,
-            url_secrets,
-        }
-    }
-
-    pub(super) fn from_stored(stored: StoredParts, progress: Option<StepProgress>) -> Self {
-        Self {
-            identity: Identity {
-                of_agent: stored.agent_identity,
-                duplicate: stored.duplicate,
-                moved_to: stored.moved_to,
-                system: stored.bmc_system,
-            },
-            agent: Agent {
-                revoked_tokens: stored.revoked_tokens,
-                is_outdated: stored.is_idle_agent_outdated,
-                boot: stored.agent_boot,
-                kexec: stored.kexec,
-            },
-            storage: Storage {
-                disks: Disks {
-                    protected: stored.protected_disks,
-                    await_confirmation: stored.expects_disks,
-                    survey: stored.survey,
-                    missing: stored.missing_disks,
-                    is_erased: stored.is_erased,
-                    root_volume: stored.root_volume,
-                    previewed: stored.previewed_disks,
-                },
-                system: stored.system,
-                deployment: DeploymentParts {
-                    root_disk: stored.root_disk,
-                    left_disk: stored.left_disk,
-                    source_checksum: stored.source_checksum,
-                    url_secrets: stored.url_secrets,
-                },
-            },
-            inheritance: stored.inheritance,
-            is_power_from_backup: stored.is_power_from_backup,
-            seen_boot: stored.seen_boot,
-            firmware: FirmwareUpdates {
-                may_be_running: stored.may_be_flashing,
-                installed: stored.flashed,
-                digest: stored.firmware_digest,
-                has_restarted: stored.has_restarted,
-                has_flashed: stored.has_flashed,
-            },
-            network: stored.network.into(),
-
-            tenures: stored.tenures,
-            source_rights: stored.source_rights,
-            erasure: Erasures { last: stored.last_erasure, ordered_by: stored.cleaning_ordered_by },
-            work: Work {
-                progress,
-                step_notes: stored.step_notes,
-                inspected_at: stored.inspected_at,
-            },
-            hold: stored.hold,
-            warnings: stored.warnings,
         }
     }
 }

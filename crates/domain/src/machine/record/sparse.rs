@@ -3,10 +3,13 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::LazyLock;
 
+use serde::{Deserialize, Serialize};
+
 use crate::model::network::Attachment;
 
 /// A value that takes only a pointer's space while it is empty.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(transparent)]
 pub(crate) struct Sparse<T>(Option<Box<T>>);
 
 /// A type with one shared empty value.
@@ -25,10 +28,6 @@ impl<T: Empty> Sparse<T> {
     /// Frees a value that mutable access has allocated and left empty.
     pub(super) fn shrink(&mut self) {
         self.0.take_if(|it| **it == *T::empty());
-    }
-
-    pub(super) fn into_inner(self) -> T {
-        self.0.map_or_else(T::default, |it| *it)
     }
 }
 

@@ -1,5 +1,7 @@
 //! A machine's disks and the system on them, as the rules read them.
 
+use serde::{Deserialize, Serialize};
+
 use super::deployment::DeploymentParts;
 use super::disks::Disks;
 use super::system::{Origin, System};
@@ -7,16 +9,21 @@ use super::{BootSettings, Hold, NodeChange};
 use crate::machine::Event;
 use crate::machine::rules::system::System as IntactSystem;
 use crate::model::ids::CommandId;
+use crate::model::json::is_default;
 use crate::model::node::{Deployment, Disk, ImageChecksum, Node};
-use crate::model::order::{Part, Terms};
+use crate::model::order::{Part, Reset};
 use crate::model::survey::identity::{Recognized, recognize};
 use crate::model::survey::{Home, Writer};
 use crate::model::url_secrets::UrlSecrets;
 
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Storage {
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) disks: Disks,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) system: System,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) deployment: DeploymentParts,
 }
 
@@ -120,8 +127,8 @@ impl Storage {
     }
 
     /// The disk that a new deployment takes over from the one that the node has.
-    pub(crate) fn kept_disk(&self, node: &Node, terms: &Terms, new: &Deployment) -> Option<Disk> {
-        let inherits = node.deployment.is_some() && terms.keeps(Part::RootDisk);
+    pub(crate) fn kept_disk(&self, node: &Node, reset: &Reset, new: &Deployment) -> Option<Disk> {
+        let inherits = node.deployment.is_some() && reset.keeps(Part::RootDisk);
         let home = self.system.home().filter(|it| it.is_meant_by(&new.spec.root_device));
         home.filter(|_| inherits).and_then(Home::disk).cloned()
     }

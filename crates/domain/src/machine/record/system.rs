@@ -74,10 +74,6 @@ impl Default for System {
 }
 
 impl System {
-    pub(super) const fn is_default(&self) -> bool {
-        matches!(self, Self::Empty(None))
-    }
-
     /// The state, whether or not it comes from a backup.
     pub(crate) fn recorded(&self) -> &Self {
         if let Self::Restored(system) = self { system } else { self }

@@ -5,15 +5,20 @@ use serde::{Deserialize, Serialize};
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::Timestamp;
+use crate::model::json::is_default;
 use crate::model::node::{Claim, Node, Plan, PlanKind, Provision, Step, StepResult, StepStatus};
 use crate::model::progress::Checkpoint;
 
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Work {
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) progress: Option<StepProgress>,
     /// The notes of the last plan's steps, each with the step's index.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) step_notes: Vec<(usize, String)>,
     /// The end of the last inspection, if it succeeded and another plan has replaced it.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) inspected_at: Option<Timestamp>,
 }
 

@@ -7,7 +7,7 @@ use crate::machine::State;
 use crate::model::allocation::{Allocation, Expiry, GROUP_SIZE_MAX, Membership};
 use crate::model::ids::AllocationId;
 use crate::model::node::{Node, ProvisionState};
-use crate::model::order::{AllocationCondition, Terms};
+use crate::model::order::AllocationCondition;
 use crate::model::{Cause, Timestamp};
 
 /// The longest time that a new leader gives clients to renew.
@@ -54,28 +54,26 @@ impl State {
     /// The group of an allocation, if it was created with one.
     #[must_use]
     pub fn membership(&self, id: AllocationId) -> Option<&Membership> {
-        self.allocation_groups.get(&id)
+        self.allocation(id)?.membership.as_ref()
     }
 
     /// The remaining allocations of a group, in order.
     #[must_use]
     pub fn allocation_group(&self, group: &str) -> Vec<&Allocation> {
-        let all = self.allocation_groups.iter();
-        let mut members: Vec<_> = all.filter(|(_, it)| it.group == group).collect();
-        members.sort_by_key(|(_, it)| it.number);
-        members.into_iter().filter_map(|(id, _)| self.allocation(*id)).collect()
+        let members = self.indexes.allocations_by_group.get(group).into_iter().flatten();
+        members.filter_map(|(_, id)| self.allocation(*id)).collect()
     }
 
     /// The expiry of an allocation that has one, and whose node was never deployed for it.
     #[must_use]
     pub fn expiry(&self, id: AllocationId) -> Option<Expiry> {
-        self.allocation_expiries.get(&id).copied()
+        self.allocation(id)?.expiry
     }
 
     /// Whether any allocation has an expiry.
     #[must_use]
     pub fn has_expiring_allocations(&self) -> bool {
-        !self.allocation_expiries.is_empty()
+        !self.indexes.expiring_allocations.is_empty()
     }
 
     /// The allocations that a member should expire after it has led for `leading_for`. No client
@@ -86,7 +84,8 @@ impl State {
         now: Timestamp,
         leading_for: Duration,
     ) -> BTreeSet<AllocationId> {
-        let expiries = self.allocation_expiries.iter();
+        let expiring = self.indexes.expiring_allocations.iter();
+        let expiries = expiring.filter_map(|id| Some((id, self.expiry(*id)?)));
         let due = expiries.filter(|(_, it)| it.at <= now && it.ttl().min(GRACE_MAX) <= leading_for);
         let mut due: Vec<_> = due.filter(|it| self.node_to_free(*it.0, now).is_some()).collect();
         // A command is bounded, but does not split a group, whose allocations share a deadline.
@@ -112,9 +111,13 @@ impl State {
         name.map_or_else(|| id.to_string(), ToString::to_string)
     }
 
-    /// Checks the node against the condition of `terms`.
-    pub(crate) fn check_allocation(&self, node: &Node, terms: &Terms) -> Result<(), Unmet> {
-        match (terms.allocation, node.allocation) {
+    /// Checks the node against the condition of an order.
+    pub(crate) fn check_allocation(
+        &self,
+        node: &Node,
+        condition: Option<AllocationCondition>,
+    ) -> Result<(), Unmet> {
+        match (condition, node.allocation) {
             (Some(AllocationCondition::Unallocated), Some(own)) => {
                 Err(Unmet::Allocated(self.allocation_label(own)))
             }

@@ -4,18 +4,14 @@ use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
+use crate::machine::RecordedBinding;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::RolloutId;
 use crate::model::node::{Deployment, Node, ResolvedImage};
-use crate::model::order::{Content, Terms};
+use crate::model::order::Content;
+use crate::model::rollout::Rollout;
 
 impl State {
-    /// The warning that each node of the rollout gets.
-    #[must_use]
-    pub fn rollout_warning(&self, id: RolloutId) -> Option<&str> {
-        self.rollout_terms.get(&id)?.first_boot_warning.as_deref()
-    }
-
     /// The content of the node's deployment.
     #[must_use]
     pub fn content_of(&self, node: &Node) -> Content {
@@ -46,7 +42,8 @@ impl State {
     #[must_use]
     pub fn images_without_digest(&self) -> BTreeSet<(String, String)> {
         let deployed = self.nodes().filter_map(|node| node.deployment.as_ref()?.image.as_ref());
-        let pinned = self.rollout_terms.values().flat_map(|terms| terms.content.images.values());
+        let orders = self.rollouts().filter_map(|rollout| rollout.spec.order());
+        let pinned = orders.flat_map(|order| order.content.images.values());
         let lacking = deployed.chain(pinned).filter(|image| image.lacks_digest());
         let keys: BTreeSet<_> = lacking.map(|image| (&image.id, &image.raw_hash_algo)).collect();
         keys.into_iter().map(|(id, algorithm)| (id.clone(), algorithm.clone())).collect()
@@ -68,22 +65,22 @@ impl State {
                 events.push((Subject::Node(node.id), event));
             }
         }
-        for (rollout, known) in &self.rollout_terms {
-            let mut terms = Box::new(known.clone());
-            for image in terms.content.images.values_mut().filter(|it| waits(it)) {
-                digest.clone_into(&mut image.raw_hash_value);
-            }
-            if *terms != *known {
-                events.push((Subject::Rollout(*rollout), Event::RolloutTermsRecorded { terms }));
+        for rollout in self.rollouts() {
+            let mut terms = Box::new(RecordedBinding::of(&rollout.spec));
+            if terms.content.images.values().any(waits) {
+                for image in terms.content.images.values_mut().filter(|image| waits(image)) {
+                    digest.clone_into(&mut image.raw_hash_value);
+                }
+                events.push((Subject::Rollout(rollout.id), Event::RolloutTermsRecorded { terms }));
             }
         }
         events
     }
 
-    /// The rollout that is deploying the node, and its terms.
-    pub(crate) fn rollout_of(&self, node: &Node) -> Option<(RolloutId, Terms)> {
+    /// The rollout that is deploying the node.
+    pub(crate) fn rollout_of(&self, node: &Node) -> Option<&Rollout> {
         let first = (node.id, RolloutId::new(Uuid::nil()));
         let (_, id) = self.indexes.rolling.range(first..).next().filter(|it| it.0 == node.id)?;
-        Some((*id, self.rollout_terms.get(id).cloned().unwrap_or_default()))
+        self.rollout(*id)
     }
 }

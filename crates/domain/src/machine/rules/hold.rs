@@ -38,7 +38,7 @@ impl State {
             actions.push("power off at the idle timeout".to_owned());
         }
         let rollouts = self.rollouts().filter(|rollout| rollout.is_pending(node.id));
-        actions.extend(rollouts.map(|it| format!("{} by rollout {}", it.spec.verb, it.label())));
+        actions.extend(rollouts.map(|it| format!("{} by rollout {}", it.spec.verb(), it.label())));
         actions.extend(hold.is_unverified.then(|| "offer it as unused".to_owned()));
         actions
     }

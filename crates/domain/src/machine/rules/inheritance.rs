@@ -1,13 +1,14 @@
-//! Chooses the deployment from which a rebuild inherits. [`Terms`] decides which parts it takes.
+//! Chooses the deployment from which a rebuild inherits. [`Reset`] decides which parts it takes.
 
 use std::collections::BTreeSet;
 
 use crate::machine::State;
+use crate::machine::rules::tenancy::Derivation;
 use crate::model::Invalid;
 use crate::model::node::{
     Deployment, DeploymentSpec, Node, PlanKind, PlannedStep, RequestedStep, Step, StepStatus,
 };
-use crate::model::order::{Part, Terms};
+use crate::model::order::{DeployOrder, Part, Reset};
 
 fn steps_of_deployment(node: &Node) -> impl Iterator<Item = &PlannedStep> {
     node.plan.iter().filter(|plan| plan.kind == PlanKind::Deploy).flat_map(|plan| &plan.steps)
@@ -42,19 +43,18 @@ impl State {
 
     /// The failed request that a rebuild without a source corrects, with the root device hints of
     /// the last intact deployment; and the parts that it had reset. `None` if the request was
-    /// aborted, or failed for its source, unless `terms` reads that again.
-    #[must_use]
-    pub fn corrected_attempt(
+    /// aborted, or failed for its source, unless `reset` has that read again.
+    pub(crate) fn corrected_attempt(
         &self,
         node: &Node,
-        terms: &Terms,
+        reset: &Reset,
     ) -> Option<(Deployment, BTreeSet<Part>)> {
         let basis = self.rebuild_basis(node, true)?;
         let own = node.deployment.as_deref().filter(|it| it.id != basis.id)?;
         let failed = failed_step(node)?;
         let is_source =
             matches!(failed, Step::PrepareImage | Step::PinContainer | Step::PrepareKickstart);
-        if is_source && terms.keeps(Part::Content) {
+        if is_source && reset.keeps(Part::Content) {
             return None;
         }
         let mut attempt = own.clone();
@@ -66,27 +66,48 @@ impl State {
         Some((attempt, reset))
     }
 
-    /// Completes a checked request with what it keeps of `basis`, or else of
-    /// [`Self::rebuild_basis`]. Idempotent.
+    /// Completes a rebuild whose request names its source, or that is a repeat, for one node.
     ///
     /// # Errors
     /// [`Invalid`] if the config drives cannot be merged.
-    pub fn inherit(
+    pub fn complete_rebuild(
         &self,
         node: &Node,
-        basis: Option<&Deployment>,
-        terms: &Terms,
-        request: DeploymentSpec,
+        project: Option<&str>,
+        order: &mut DeployOrder,
+    ) -> Result<(), Invalid> {
+        if order.is_repeat {
+            if let Some(spec) = self.repeated_request(node) {
+                order.spec = spec;
+            }
+            return Ok(());
+        }
+        let mut from = Derivation::default();
+        from.request(&order.spec);
+        if let Some(basis) = self.rebuild_basis(node, order.spec.uses_disks()) {
+            order.spec = self.inherit(node, basis, &order.reset, &order.spec, &mut from)?;
+        }
+        if self.has_changed_hands(node) {
+            order.labels = Some(self.inherited_labels(node, project, &from));
+        }
+        Ok(())
+    }
+
+    /// A checked request with what it keeps of `basis`. `from` notes what that is.
+    pub(crate) fn inherit(
+        &self,
+        node: &Node,
+        basis: &Deployment,
+        reset: &Reset,
+        request: &DeploymentSpec,
+        from: &mut Derivation,
     ) -> Result<DeploymentSpec, Invalid> {
-        let Some(basis) = basis.or_else(|| self.rebuild_basis(node, request.uses_disks())) else {
-            return Ok(request);
-        };
-        let named = request.deploy_steps.clone();
-        let mut spec = terms.inherit_from(basis, request)?;
-        self.drop_destructive_steps(node, &mut spec, |step| named.contains(step));
-        if terms.keeps(Part::Partitions) && self.parts(node.id).inheritance.preserves_ephemeral {
+        let mut spec = reset.inherit_from(basis, request.clone())?;
+        self.drop_destructive_steps(node, &mut spec, |step| request.deploy_steps.contains(step));
+        if reset.keeps(Part::Partitions) && self.parts(node.id).inheritance.preserves_ephemeral {
             preserve_as_attempted(basis, &mut spec);
         }
+        from.complete(basis, reset, request, &spec);
         Ok(spec)
     }
 
@@ -100,7 +121,7 @@ impl State {
 
     /// Removes the steps that would delete volumes on which a system may have stored data, except
     /// those that the request itself names.
-    pub fn drop_destructive_steps(
+    pub(crate) fn drop_destructive_steps(
         &self,
         node: &Node,
         spec: &mut DeploymentSpec,

@@ -1,11 +1,10 @@
 //! The project with whose rights the images, boot media and firmware of an order are fetched.
 
 use super::grants::is_in_template;
-use crate::machine::{CommandBody, Event, State, Subject};
+use crate::machine::{Event, State, Subject};
 use crate::model::ids::NodeId;
 use crate::model::node::{DeploymentSpec, Node, Plan, PlanKind, Step, Verb};
 use crate::model::operation::{OperationKind, SourceRights};
-use crate::model::order::Terms;
 
 /// The rights for the order that has these events. An operator who repeats a project's deployment
 /// does not lend it the site's logins.
@@ -13,7 +12,7 @@ pub(crate) fn of_order(
     state: &State,
     node: NodeId,
     kind: &OperationKind,
-    terms: &Terms,
+    project: Option<&str>,
     events: &[(Subject, Event)],
 ) -> Option<SourceRights> {
     let node = state.node(node)?;
@@ -34,7 +33,7 @@ pub(crate) fn of_order(
     let earlier = rebuilt.and_then(|(_, old)| state.parts(node.id).source_rights.get(&old.id));
     let author = earlier.filter(|it| !it.repeats_site).map(|it| it.project.as_str());
     let is_repeat = rebuilt.is_some_and(|(new, old)| new.source() == old.source());
-    let project = terms.project.as_deref().or_else(|| author.filter(|_| is_repeat))?;
+    let project = project.or_else(|| author.filter(|_| is_repeat))?;
     let repeats_site = author.is_none()
         && rebuilt.is_some_and(|(new, old)| has_same_sources(&new.spec, &old.spec));
     let is_update = |step: &&Step| step.asked().is_some_and(|it| it.step == "firmware.update");
@@ -54,31 +53,6 @@ fn has_same_sources(new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
         && new.network_boot == old.network_boot
         && new.installation == old.installation
         && new.deploy_steps == old.deploy_steps
-}
-
-impl CommandBody {
-    /// The command as a project gives it. An order or an update then has that project.
-    #[must_use]
-    pub fn for_project(self, project: Option<&str>) -> Self {
-        let is_order = matches!(
-            self.order(),
-            Self::Provision { .. } | Self::ProvideAndDeploy { .. } | Self::StageImage { .. }
-        );
-        let is_update = matches!(
-            self.order(),
-            Self::CreateNode { .. } | Self::UpdateNode { .. } | Self::HandOverNodes { .. }
-        );
-        if !(is_order || is_update) || project.is_none() {
-            return self;
-        }
-        let (order, mut terms) = if let Self::WithTerms { order, terms } = self {
-            (order, terms)
-        } else {
-            (Box::new(self), Box::default())
-        };
-        terms.project = project.map(str::to_owned);
-        Self::WithTerms { order, terms }
-    }
 }
 
 impl State {

@@ -16,7 +16,7 @@ use crate::machine::outcome::Outcomes;
 use crate::machine::record::NodeRecord;
 use crate::machine::ring::Rings;
 use crate::machine::{Operations, Outcome, Resources, Subject};
-use crate::model::allocation::{Allocation, Expiry, Membership};
+use crate::model::allocation::Allocation;
 use crate::model::chassis::ChassisSpec;
 use crate::model::cleaning::CleaningPolicy;
 use crate::model::conductor::{Conductor, PublishTarget};
@@ -26,10 +26,9 @@ use crate::model::ids::{
 };
 use crate::model::inspection::InspectionRuleSpec;
 use crate::model::node::Node;
-use crate::model::order::Terms;
 use crate::model::port::PortSpec;
 use crate::model::portgroup::PortgroupSpec;
-use crate::model::rollout::{Rollout, Turns};
+use crate::model::rollout::Rollout;
 use crate::model::site::Site;
 use crate::model::template::TemplateSpec;
 use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
@@ -53,8 +52,10 @@ pub struct Restored {
 }
 
 /// The cluster's replicated state. Cloning is cheap: maps are persistent and shared.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(remote = "Self", deny_unknown_fields)]
 pub struct State {
+    pub(crate) feature_level: stored::CurrentLevel,
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) cluster_version: u64,
     pub(crate) converted_at: Option<Revision>,
@@ -65,16 +66,8 @@ pub struct State {
     pub(crate) records: OrdMap<NodeId, NodeRecord>,
     /// The last sequence of each deleted node. Ids are never reused, so each has one history.
     pub(crate) deleted_nodes: OrdMap<NodeId, u64>,
-
-    /// The base URLs at which conductors accept boot reports.
-    pub(crate) http_urls: OrdMap<ConductorId, String>,
     /// The site's default for nodes that do not set `automated_clean`.
     pub(crate) automated_clean: Option<bool>,
-    /// The terms of the rollouts that have any.
-    pub(crate) rollout_terms: OrdMap<RolloutId, Terms>,
-    /// The progress of the rollouts that have a schedule.
-    pub(crate) rollout_turns: OrdMap<RolloutId, Turns>,
-
     pub(crate) ports: Resources<PortSpec>,
     pub(crate) portgroups: Resources<PortgroupSpec>,
     pub(crate) volume_targets: Resources<VolumeTargetSpec>,
@@ -83,11 +76,8 @@ pub struct State {
     pub(crate) conductors: OrdMap<ConductorId, Conductor>,
     /// The last sequence of each forgotten conductor, from which its history would continue.
     pub(crate) forgotten_conductors: OrdMap<ConductorId, u64>,
-    pub(crate) publishers: OrdMap<ConductorId, PublishTarget>,
     pub(crate) site: Arc<Site>,
     pub(crate) allocations: OrdMap<AllocationId, Allocation>,
-    pub(crate) allocation_groups: OrdMap<AllocationId, Membership>,
-    pub(crate) allocation_expiries: OrdMap<AllocationId, Expiry>,
     pub(crate) deleted_allocations: OrdMap<AllocationId, u64>,
     /// The last sequence of forgotten allocations whose ids a client may use again. In no share.
     pub(crate) forgotten_allocations: OrdMap<AllocationId, u64>,
@@ -101,6 +91,7 @@ pub struct State {
     pub(crate) outcomes: Outcomes,
     /// The time of the newest evicted outcome.
     pub(crate) outcomes_forgotten_upto: Option<Timestamp>,
+    #[serde(skip)]
     pub(crate) indexes: Indexes,
 }
 
@@ -111,7 +102,11 @@ impl State {
     /// # Errors
     /// If the bytes are not a state of this feature level.
     pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
-        serde_json::from_slice(json)
+        let mut parser = serde_json::Deserializer::from_slice(json);
+        // Version 0.1.0 has stored nodes whose values are nested up to the parser's limit.
+        parser.disable_recursion_limit();
+        let state = Deserialize::deserialize(&mut parser)?;
+        parser.end().map(|()| state)
     }
 
     /// Everything that is recorded about a node, so that a copy of the state can be compared with
@@ -161,9 +156,9 @@ impl State {
     }
 
     pub(crate) fn rebuild_rings(&mut self) {
-        self.indexes.rings = Arc::new(Rings::with_publishers(self.conductors.values(), |id| {
-            self.publishers.contains_key(id)
-        }));
+        self.indexes.rings = Arc::new(Rings::new(self.conductors.values()));
+        let has_publishers = self.publishers().next().is_some();
+        self.indexes.has_publishers = has_publishers;
     }
 
     /// The cluster's identity, once it has one.
@@ -212,12 +207,6 @@ impl State {
     #[must_use]
     pub fn rollout(&self, id: RolloutId) -> Option<&Rollout> {
         self.rollouts.get(&id)
-    }
-
-    /// A rollout's schedule and its progress; `None` if the rollout has no options.
-    #[must_use]
-    pub fn rollout_turns(&self, id: RolloutId) -> Option<&Turns> {
-        self.rollout_turns.get(&id)
     }
 
     /// All rollouts, by id. They are few.
@@ -340,45 +329,37 @@ impl State {
     pub fn publisher(&self, subject: &Subject) -> Option<&ConductorId> {
         self.indexes.rings.publisher(subject)
     }
-}
 
-impl State {
     /// The servers that a conductor has announced it publishes to.
     #[must_use]
     pub fn publish_target(&self, conductor: &ConductorId) -> Option<PublishTarget> {
-        self.publishers.get(conductor).copied()
+        self.conductor(conductor)?.publishes_to
     }
 
     /// The conductors that have announced that they publish, online or not.
     pub fn publishers(&self) -> impl Iterator<Item = (&Conductor, PublishTarget)> {
-        self.conductors().filter_map(|it| Some((it, self.publish_target(&it.id)?)))
+        self.conductors().filter_map(|it| Some((it, it.publishes_to?)))
     }
 
     /// The base URL of a conductor's `[http]`, if it has announced one.
     #[must_use]
     pub fn http_url(&self, conductor: &ConductorId) -> Option<&str> {
-        self.http_urls.get(conductor).map(String::as_str)
+        self.conductor(conductor)?.http_url.as_deref()
     }
-}
 
-impl State {
     /// The site. The pointer changes whenever its content does, while a clone is held.
     #[must_use]
     pub const fn site(&self) -> &Arc<Site> {
         &self.site
     }
-}
 
-impl State {
     pub(crate) fn rebuild_indexes(&mut self) {
         let indexes = &mut self.indexes;
         for record in self.records.values() {
             indexes.add_node(&record.node);
             indexes.mark_duplicate(record.node.id, None, record.holder());
         }
-        let allocations = self.allocations.values();
-        let named = allocations.filter_map(|it| Some((it.spec.name.clone()?, it.id)));
-        indexes.allocation_by_name = named.collect();
+        self.allocations.values().for_each(|allocation| indexes.add_allocation(allocation));
         let rolling = self.rollouts.values();
         let rolling = rolling.flat_map(|it| it.in_flight.iter().map(|node| (*node, it.id)));
         indexes.rolling = rolling.collect();

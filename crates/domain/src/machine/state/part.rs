@@ -112,7 +112,6 @@ impl State {
                 self.cluster_version = source.cluster_version;
                 self.converted_at = source.converted_at;
                 self.cleaning = source.cleaning;
-                self.http_urls = source.http_urls.clone();
                 self.automated_clean = source.automated_clean;
                 self.restored = source.restored;
                 self.site = source.site.clone();
@@ -126,14 +125,10 @@ impl State {
             }
             Subject::Allocation(id) => {
                 copy_entry(&mut self.allocations, &source.allocations, id);
-                copy_entry(&mut self.allocation_groups, &source.allocation_groups, id);
-                copy_entry(&mut self.allocation_expiries, &source.allocation_expiries, id);
                 copy_entry(&mut self.deleted_allocations, &source.deleted_allocations, id);
             }
             Subject::Rollout(id) => {
                 copy_entry(&mut self.rollouts, &source.rollouts, id);
-                copy_entry(&mut self.rollout_terms, &source.rollout_terms, id);
-                copy_entry(&mut self.rollout_turns, &source.rollout_turns, id);
                 copy_entry(&mut self.forgotten_rollouts, &source.forgotten_rollouts, id);
             }
             Subject::Conductor(id) => {
@@ -142,7 +137,6 @@ impl State {
                     &source.forgotten_conductors,
                     id.clone(),
                 );
-                copy_entry(&mut self.publishers, &source.publishers, id.clone());
                 copy_entry(&mut self.conductors, &source.conductors, id);
             }
             Subject::Port(id) => self.ports.copy(&source.ports, id),

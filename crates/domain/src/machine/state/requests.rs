@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use crate::machine::{NodeRecord, State};
 use crate::model::ids::NodeId;
-use crate::model::node::{ChangeText, ConfigDrive, DriveHolder, DriveSlot, StoredRequest};
+use crate::model::node::{
+    ChangeText, ConfigDrive, DeploymentSpec, DriveHolder, DriveSlot, StoredRequest,
+};
 
 const SLOTS: [DriveSlot; 3] = [DriveSlot::Current, DriveSlot::System, DriveSlot::Earlier];
 
@@ -25,7 +27,7 @@ impl State {
             DriveHolder::Rollout(id) => {
                 let spec = &self.rollout(id)?.spec;
                 StoredRequest {
-                    spec: spec.deployment.clone(),
+                    spec: spec.order().map_or_else(DeploymentSpec::noop, |it| it.spec.clone()),
                     ks_template: None,
                     health_url: spec.health_url().cloned(),
                     url_secret: None,

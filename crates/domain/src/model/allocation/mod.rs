@@ -58,6 +58,12 @@ pub struct Allocation {
     pub created_at: Timestamp,
     /// The time of the last change.
     pub updated_at: Timestamp,
+    /// Its group, if it was created with one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub membership: Option<Membership>,
+    /// Its expiry, until its node is deployed for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<Expiry>,
 }
 
 /// The result of an allocation. It is decided together with the request, so it is never pending.

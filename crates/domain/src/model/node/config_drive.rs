@@ -44,6 +44,22 @@ pub struct ConfigDriveFile {
 }
 
 impl ConfigDrive {
+    /// Refuses the option `node_network_data` for a drive on which it would be ignored.
+    ///
+    /// # Errors
+    /// [`Invalid`] naming that option.
+    pub fn check_no_network_data(&self) -> Result<(), Invalid> {
+        let mut paths = self.files.iter().flat_map(|file| &file.paths);
+        if self.network_data.as_ref().is_some_and(|data| !data.is_empty())
+            || paths.any(|it| it.ends_with("/network_data.json") || it.ends_with("/meta_data.json"))
+        {
+            let reason = "conflicts with the config drive's own network data, or with a drive that \
+                          is given as a whole volume; omit one of them";
+            return Err(Invalid::new("node_network_data", "true", reason));
+        }
+        Ok(())
+    }
+
     /// Whether it has keys, a password, or data that may set up an account.
     #[must_use]
     pub fn may_give_login(&self) -> bool {

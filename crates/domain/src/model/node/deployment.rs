@@ -66,6 +66,7 @@ impl DeploymentSpec {
             network_boot: None,
             installation: None,
             boot_timeout_seconds: None,
+            has_exact_boot_timeout: false,
         }
     }
 }
@@ -166,6 +167,9 @@ pub struct DeploymentSpec {
     /// after this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot_timeout_seconds: Option<u32>,
+    /// Whether a timeout of 1800 seconds was chosen, and so is not extended as the default is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_exact_boot_timeout: bool,
 }
 
 /// A kernel and its initial ramdisk.

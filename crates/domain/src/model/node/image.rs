@@ -228,21 +228,48 @@ impl FromStr for ImageType {
     }
 }
 
-/// An unvalidated image, as given by Ironic's `instance_info` keys.
-#[derive(Debug, Clone, Default)]
-pub struct ImageInput<'a> {
+/// An unvalidated image, as given by Ironic's `instance_info` keys. Empty text is an absent key.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ImageInput<T = String> {
     /// `image_source`.
-    pub source: &'a str,
+    pub source: T,
     /// `image_checksum`: a digest or the URL of a checksum file.
-    pub checksum: &'a str,
+    pub checksum: T,
     /// `image_os_hash_algo`.
-    pub os_hash_algo: &'a str,
+    pub os_hash_algo: T,
     /// `image_os_hash_value`: a digest or the URL of a checksum file.
-    pub os_hash_value: &'a str,
+    pub os_hash_value: T,
     /// `image_disk_format`.
-    pub disk_format: &'a str,
+    pub disk_format: T,
     /// `image_type`.
-    pub image_type: &'a str,
+    pub image_type: T,
+}
+
+impl ImageInput {
+    /// The same keys, borrowed.
+    #[must_use]
+    pub fn as_deref(&self) -> ImageInput<&str> {
+        ImageInput {
+            source: &self.source,
+            checksum: &self.checksum,
+            os_hash_algo: &self.os_hash_algo,
+            os_hash_value: &self.os_hash_value,
+            disk_format: &self.disk_format,
+            image_type: &self.image_type,
+        }
+    }
+
+    /// Whether the source can be the name or id of an image, and is no URL or path.
+    #[must_use]
+    pub fn is_name(&self) -> bool {
+        !self.source.is_empty() && !self.source.contains("://") && !self.source.starts_with('/')
+    }
+
+    /// Whether the source can only be the name or id of a prepared image.
+    #[must_use]
+    pub fn is_prepared(&self) -> bool {
+        self.is_name() && glance_image(&self.source).is_none()
+    }
 }
 
 impl ImageSpec {
@@ -250,7 +277,7 @@ impl ImageSpec {
     ///
     /// # Errors
     /// [`Invalid`] naming the field, relative to the image.
-    pub fn try_new(input: &ImageInput<'_>) -> Result<Self, Invalid> {
+    pub fn try_new(input: &ImageInput<&str>) -> Result<Self, Invalid> {
         let source = check_source(input.source)?;
         input.image_type.parse::<ImageType>()?;
         let disk_format = match input.disk_format {
@@ -332,7 +359,7 @@ fn checksum_file(field: &'static str, url: &str) -> Result<ImageChecksum, Invali
 }
 
 /// The checksum of an image. The image cache reads its checksum file, and can do so from S3.
-fn image_checksum(input: &ImageInput<'_>) -> Result<Option<ImageChecksum>, Invalid> {
+fn image_checksum(input: &ImageInput<&str>) -> Result<Option<ImageChecksum>, Invalid> {
     let (field, value) = match (input.os_hash_algo, input.os_hash_value) {
         ("", "") => ("checksum", input.checksum),
         (algorithm, value) if algorithm.parse::<HashAlgorithm>().is_ok() => {
@@ -353,7 +380,7 @@ fn image_checksum(input: &ImageInput<'_>) -> Result<Option<ImageChecksum>, Inval
 
 /// `os_hash_*` takes precedence over `checksum`, as in Ironic. Setting only one of the pair is an
 /// error.
-pub(super) fn parse_checksum(input: &ImageInput<'_>) -> Result<Option<ImageChecksum>, Invalid> {
+pub(super) fn parse_checksum(input: &ImageInput<&str>) -> Result<Option<ImageChecksum>, Invalid> {
     match (input.os_hash_algo, input.os_hash_value) {
         ("", "") => {}
         (algo, "") => {

@@ -117,7 +117,7 @@ pub struct InstallerReport {
 #[derive(Debug, Clone, Default)]
 pub struct InstallationInput<'a> {
     /// `image_source`, `image_checksum` and related keys.
-    pub image: ImageInput<'a>,
+    pub image: ImageInput<&'a str>,
     /// `kernel`.
     pub kernel: &'a str,
     /// `ramdisk`.
@@ -256,7 +256,7 @@ impl InstallSource {
             .then_some(sha256)
     }
 
-    fn try_new(image: &ImageInput<'_>, has_stage2: bool) -> Result<Self, Invalid> {
+    fn try_new(image: &ImageInput<&str>, has_stage2: bool) -> Result<Self, Invalid> {
         let url = image.source.to_owned();
         if url.is_empty() {
             let reason =

@@ -67,19 +67,13 @@ impl FromStr for EphemeralFormat {
     }
 }
 
-/// An unvalidated layout, as given by Ironic's `instance_info` keys. 0 and the empty string mean
-/// that a key is not set.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct PartitionInput<'a> {
-    /// `root_gb`.
-    pub root_gb: u32,
-    /// `swap_mb`.
-    pub swap_mb: u32,
-    /// `ephemeral_gb`.
-    pub ephemeral_gb: u32,
-    /// `ephemeral_format`.
-    pub ephemeral_format: &'a str,
-    /// `preserve_ephemeral`.
+/// An unvalidated layout, with the names of Ironic's `instance_info` keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct PartitionInput {
+    pub root_gb: Option<u32>,
+    pub swap_mb: Option<u32>,
+    pub ephemeral_gb: Option<u32>,
+    pub ephemeral_format: Option<EphemeralFormat>,
     pub preserve_ephemeral: bool,
 }
 
@@ -112,29 +106,21 @@ impl PartitionLayout {
     /// Checks the keys against each other.
     ///
     /// # Errors
-    /// [`Invalid`] naming the key, if the format is unknown or a key configures an ephemeral
-    /// partition that is not requested.
-    pub fn try_new(input: &PartitionInput<'_>) -> Result<Self, Invalid> {
-        let set = |size: u32| (size > 0).then_some(size);
-        let format = match input.ephemeral_format {
-            "" => EphemeralFormat::default(),
-            name => name.parse()?,
+    /// [`Invalid`] naming a key that configures an ephemeral partition that is not requested.
+    pub fn try_new(input: &PartitionInput) -> Result<Self, Invalid> {
+        let needs = "needs an ephemeral partition: give ephemeral_gb";
+        let ephemeral = match (input.ephemeral_gb, input.ephemeral_format, input.preserve_ephemeral)
+        {
+            (Some(size_gib), format, preserve) => {
+                Some(Ephemeral { size_gib, format: format.unwrap_or_default(), preserve })
+            }
+            (None, Some(format), _) => {
+                return Err(Invalid::new("ephemeral_format", format.as_str(), needs));
+            }
+            (None, None, true) => return Err(Invalid::new("preserve_ephemeral", "true", needs)),
+            (None, None, false) => None,
         };
-        let ephemeral = set(input.ephemeral_gb).map(|size_gib| Ephemeral {
-            size_gib,
-            format,
-            preserve: input.preserve_ephemeral,
-        });
-        if ephemeral.is_none() {
-            let needs = "needs an ephemeral partition: give ephemeral_gb";
-            if !input.ephemeral_format.is_empty() {
-                return Err(Invalid::new("ephemeral_format", input.ephemeral_format, needs));
-            }
-            if input.preserve_ephemeral {
-                return Err(Invalid::new("preserve_ephemeral", "true", needs));
-            }
-        }
-        Ok(Self { root_gib: set(input.root_gb), swap_mib: set(input.swap_mb), ephemeral })
+        Ok(Self { root_gib: input.root_gb, swap_mib: input.swap_mb, ephemeral })
     }
 }
 
@@ -148,10 +134,10 @@ mod tests {
         assert_eq!(PartitionLayout::try_new(&none).unwrap(), PartitionLayout::default());
 
         let all = PartitionInput {
-            root_gb: 10,
-            swap_mb: 512,
-            ephemeral_gb: 2,
-            ephemeral_format: "vfat",
+            root_gb: Some(10),
+            swap_mb: Some(512),
+            ephemeral_gb: Some(2),
+            ephemeral_format: Some(EphemeralFormat::Vfat),
             preserve_ephemeral: true,
         };
         let ephemeral = Ephemeral { size_gib: 2, format: EphemeralFormat::Vfat, preserve: true };
@@ -161,16 +147,16 @@ mod tests {
         );
 
         let cases = [
-            (PartitionInput { ephemeral_format: "ext4", ..none }, "ephemeral_format"),
-            (PartitionInput { preserve_ephemeral: true, ..none }, "preserve_ephemeral"),
             (
-                PartitionInput { ephemeral_format: "xfs", ephemeral_gb: 1, ..none },
+                PartitionInput { ephemeral_format: Some(EphemeralFormat::Ext4), ..none },
                 "ephemeral_format",
             ),
+            (PartitionInput { preserve_ephemeral: true, ..none }, "preserve_ephemeral"),
         ];
         for (input, field) in cases {
             let invalid = PartitionLayout::try_new(&input).unwrap_err();
             assert!(invalid.to_string().contains(field), "{invalid}");
         }
+        assert_eq!("xfs".parse::<EphemeralFormat>().unwrap_err().field, "ephemeral_format");
     }
 }

@@ -12,19 +12,8 @@ const FILE_SCHEME: &str = "file://";
 
 impl DeploymentSpec {
     /// The value of `boot_timeout_seconds` that stands for the default: 30 minutes, or more if the
-    /// time for a boot is longer. Stored deployments and clients give it that meaning.
+    /// time for a boot is longer.
     pub const DEFAULT_BOOT_TIMEOUT_SECONDS: u32 = 1800;
-
-    /// The value of `boot_timeout_seconds` for a timeout that a user has chosen, or for the default.
-    /// A chosen one is never extended, so one that equals the default is a second shorter.
-    #[must_use]
-    pub fn boot_timeout_for(chosen: Option<std::time::Duration>) -> u32 {
-        match chosen.map(|it| u32::try_from(it.as_secs()).unwrap_or(u32::MAX)) {
-            None => Self::DEFAULT_BOOT_TIMEOUT_SECONDS,
-            Some(Self::DEFAULT_BOOT_TIMEOUT_SECONDS) => Self::DEFAULT_BOOT_TIMEOUT_SECONDS - 1,
-            Some(seconds) => seconds.max(1),
-        }
-    }
 
     /// Checks the constraints that involve several fields.
     ///

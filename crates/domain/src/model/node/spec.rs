@@ -98,6 +98,14 @@ pub struct NodeSpec {
 }
 
 impl NodeSpec {
+    /// Whether `instance_info` names an image, an ISO or a kernel.
+    #[must_use]
+    pub fn describes_deployment(&self) -> bool {
+        ["image_source", "boot_iso", "kernel"]
+            .iter()
+            .any(|key| self.instance_info.contains_key(*key))
+    }
+
     /// The deploy interface of deployments that choose none.
     #[must_use]
     pub fn deploy_interface(&self) -> DeployInterface {
@@ -206,6 +214,8 @@ impl NodeSpec {
 pub enum FieldChange {
     /// The name, or none.
     Name(Option<NodeName>),
+    /// Whether the lease ends with the deployment. The tenure records that, and not the spec.
+    AutomaticLessee(bool),
     /// Hardware type.
     Driver(String),
     /// All of `driver_info`.
@@ -285,6 +295,7 @@ impl FieldChange {
     pub fn apply(&self, name: &mut Option<NodeName>, spec: &mut NodeSpec) {
         match self {
             Self::Name(to) => name.clone_from(to),
+            Self::AutomaticLessee(_) => {}
             Self::Driver(to) => spec.driver.clone_from(to),
             Self::DriverInfo(to) => spec.driver_info.clone_from(to),
             Self::DriverInfoKey(key, to) => set_key(&mut spec.driver_info, key, to.as_ref()),

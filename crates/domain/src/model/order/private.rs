@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Part, SourceRequest};
+use super::{DeploymentInput, Part};
 use crate::model::node::DeploymentSpec;
 
 /// The parts that a rebuild must reset to inherit nothing private.
@@ -16,15 +16,15 @@ pub(crate) fn is_signed(url: &str) -> bool {
     url.contains('?')
 }
 
-impl SourceRequest {
-    /// The number of private values. A completion that raises it has inherited one.
-    #[must_use]
-    pub fn count_private(&self) -> usize {
-        let image = self.image.iter().flat_map(|it| [&it.source, &it.checksum]);
-        let urls = image.chain([&self.boot_iso, &self.kernel, &self.ramdisk]);
-        let template = self.installer.iter().map(|it| &it.ks_template);
-        let texts = template.chain([&self.kernel_arguments]);
-        urls.filter(|it| is_signed(it)).chain(texts.filter(|it| !it.is_empty())).count()
+impl DeploymentInput {
+    /// The number of private values in the source. A completion that raises it has inherited one.
+    pub(crate) fn count_private(&self) -> usize {
+        let image = self.image().into_iter().flat_map(|image| [&*image.source, &image.checksum]);
+        let booted = [self.iso(), self.kernel(), self.ramdisk.as_deref()].into_iter().flatten();
+        let template = self.installer.iter().filter(|it| it.ks_template.is_some());
+        image.chain(booted).filter(|url| is_signed(url)).count()
+            + template.count()
+            + usize::from(self.kernel_arguments.is_some())
     }
 }
 

@@ -1,112 +1,154 @@
 //! What a rebuild keeps of the deployment that it replaces.
 //!
-//! [`Terms::kept`] decides it for every field. The result is merged into the request in two
-//! phases: [`Terms::complete`] before the request is checked, and `inherit_from` after.
+//! [`Reset::kept`] decides it for every field. The result is merged into the request in two phases:
+//! the source before the request is checked, and the rest after.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
 
-use super::{ImageRequest, Part, PartitionRequest, SourceRequest, Terms};
+use serde::{Deserialize, Serialize};
+
+use super::input::non_empty;
+use super::{DeploymentInput, Source};
 use crate::model::Invalid;
 use crate::model::node::{
-    BootcOptions, ConfigDrive, DeployInterface, Deployment, DeploymentSpec, ImageType,
-    PartitionLayout, RequestedStep,
+    ConfigDrive, DeployInterface, Deployment, DeploymentSpec, ImageInput, ImageType,
+    PartitionInput, PartitionLayout,
 };
 
-/// The values of the previous deployment that the terms do not reset.
-struct Kept {
-    interface: DeployInterface,
-    source: SourceRequest,
-    root_device: BTreeMap<String, String>,
-    config_drive: Option<ConfigDrive>,
-    deploy_steps: Vec<RequestedStep>,
-    partitions: Option<PartitionLayout>,
-    bootc: Option<BootcOptions>,
-    boot_timeout_seconds: Option<u32>,
+/// A part of a deployment that a rebuild keeps unless it is replaced or reset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum Part {
+    /// The disk, and the root device hints of the request.
+    RootDisk,
+    /// The config drive.
+    ConfigDrive,
+    /// The additional deploy steps.
+    DeploySteps,
+    /// The partition sizes.
+    Partitions,
+    /// The wait for the boot report.
+    BootWait,
+    /// The deploy interface, the download source, and the options of bootc, anaconda and kernel.
+    Options,
+    /// The bytes that the image's source had.
+    Content,
 }
 
-impl Terms {
-    /// The pattern names every field, so that a new one does not compile without a rule.
-    fn kept(&self, previous: &Deployment) -> Kept {
-        let spec = previous.asked();
-        let mut source = SourceRequest::from(&spec);
-        let DeploymentSpec {
-            // In `source`, and kept if the request names no source.
-            image: _,
-            boot_iso: _,
-            // In `source`. Their options are kept as `Part::Options`.
-            network_boot: _,
-            installation: _,
-            image_download_source: _,
-            deploy_interface,
-            root_device,
-            config_drive,
-            mut deploy_steps,
-            partitions,
-            bootc,
-            boot_timeout_seconds,
-        } = spec;
-        if !self.keeps(Part::Options) {
-            source.deploy_interface.clear();
-            source.download_source.clear();
-            source.kernel_arguments.clear();
-            source.installer = None;
-        }
-        source.partitions.take_if(|_| !self.keeps(Part::Partitions));
-        // Once the step has made the volumes, running it again would delete their data.
-        let is_written = previous.write.is_some() || previous.install.is_some();
-        deploy_steps.retain(|it| !is_written || it.step != "raid.apply_configuration");
-        Kept {
-            interface: deploy_interface,
-            source,
-            root_device: self.unless_reset(Part::RootDisk, root_device),
-            config_drive: self.unless_reset(Part::ConfigDrive, config_drive),
-            deploy_steps: self.unless_reset(Part::DeploySteps, deploy_steps),
-            partitions: self.unless_reset(Part::Partitions, partitions),
-            bootc: self.unless_reset(Part::Options, bootc),
-            boot_timeout_seconds: self.unless_reset(Part::BootWait, boot_timeout_seconds),
-        }
+impl FromStr for Part {
+    type Err = Invalid;
+
+    fn from_str(name: &str) -> Result<Self, Invalid> {
+        let reason = "is not one of: root-disk, config-drive, deploy-steps, partitions, boot-wait, \
+                      options, content";
+        serde_json::from_value(name.into()).map_err(|_| Invalid::new("reset", name, reason))
+    }
+}
+
+/// The parts of the previous deployment that a rebuild does not keep.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Reset(pub BTreeSet<Part>);
+
+impl<const N: usize> From<[Part; N]> for Reset {
+    fn from(parts: [Part; N]) -> Self {
+        Self(parts.into())
+    }
+}
+
+impl Reset {
+    /// Whether a rebuild keeps this part.
+    #[must_use]
+    pub fn keeps(&self, part: Part) -> bool {
+        !self.0.contains(&part)
     }
 
-    fn unless_reset<T: Default>(&self, part: Part, value: T) -> T {
-        if self.keeps(part) { value } else { T::default() }
+    /// The previous request without the parts that are reset. The pattern names every field, so
+    /// that a new one does not compile without a rule.
+    fn kept(&self, previous: &Deployment) -> DeploymentInput {
+        let mut kept = DeploymentInput::from(&previous.asked());
+        let DeploymentInput {
+            // These are kept if the request names no source, and else as `Part::Options`.
+            source: _,
+            ramdisk: _,
+            // A deployment has their steps instead.
+            traits: _,
+            kernel_arguments,
+            interface,
+            download_source,
+            installer,
+            partitions,
+            bootc,
+            config_drive,
+            root_device,
+            deploy_steps,
+            boot_timeout_seconds,
+            has_exact_boot_timeout,
+        } = &mut kept;
+        for part in &self.0 {
+            match part {
+                Part::RootDisk => *root_device = BTreeMap::new(),
+                Part::ConfigDrive => *config_drive = None,
+                Part::DeploySteps => deploy_steps.clear(),
+                Part::Partitions => *partitions = None,
+                Part::BootWait => (*boot_timeout_seconds, *has_exact_boot_timeout) = (None, false),
+                Part::Options => {
+                    (*interface, *download_source, *kernel_arguments) = (None, None, None);
+                    (*installer, *bootc) = (None, None);
+                }
+                Part::Content => {}
+            }
+        }
+        // Once the step has made the volumes, running it again would delete their data.
+        if previous.write.is_some() || previous.install.is_some() {
+            deploy_steps.retain(|step| step.step != "raid.apply_configuration");
+        }
+        kept
     }
 
     /// Completes a request with the source and options of the previous deployment.
     #[must_use]
-    pub fn complete(&self, previous: &Deployment, mut new: SourceRequest) -> SourceRequest {
-        let Kept { interface, source: mut old, .. } = self.kept(previous);
-        let repeats_source = !new.names_source();
-        // An adoption may have no source, and an ISO does not suit the interface of an image.
-        let is_same_kind = if new.deploy_interface.is_empty() {
-            repeats_source
-                || (old.names_source()
-                    && new.image.is_some() == old.image.is_some()
-                    && interface != DeployInterface::Noop)
-        } else {
-            new.deploy_interface == interface.as_str()
+    pub fn complete(&self, previous: &Deployment, mut new: DeploymentInput) -> DeploymentInput {
+        let old = self.kept(previous);
+        let interface = previous.spec.deploy_interface;
+        let is_same_kind = match (new.interface, &new.source) {
+            (Some(named), _) => named == interface,
+            (None, None) => true,
+            // An adoption may have no source, and an ISO does not suit the interface of an image.
+            (None, Some(_)) => {
+                old.source.is_some()
+                    && new.image().is_some() == old.image().is_some()
+                    && interface != DeployInterface::Noop
+            }
         };
         if !is_same_kind {
             return new;
         }
-        if let Some((installation, image)) =
-            previous.spec.installation.as_ref().zip(new.image.as_ref())
-            && installation.source.url() != image.source
-        {
-            [old.kernel, old.ramdisk] = installation.foreign_installer();
+        let [kernel, ramdisk] = match (&previous.spec.installation, new.image()) {
+            (Some(installation), Some(image)) if installation.source.url() != image.source => {
+                installation.foreign_installer().map(|url| non_empty(&url))
+            }
+            _ => [old.kernel().map(str::to_owned), old.ramdisk],
+        };
+        match &mut new.source {
+            None => {
+                new.source = old.source;
+                fill(&mut new.ramdisk, ramdisk);
+            }
+            Some(Source::Image { kernel: own, .. }) if self.keeps(Part::Options) => {
+                fill(own, kernel);
+                fill(&mut new.ramdisk, ramdisk);
+            }
+            Some(Source::Kernel(_)) if self.keeps(Part::Options) => fill(&mut new.ramdisk, ramdisk),
+            Some(_) => {}
         }
-        if repeats_source {
-            new.image = old.image;
-            new.boot_iso = old.boot_iso;
-        }
-        if new.boot_iso.is_empty() && (repeats_source || self.keeps(Part::Options)) {
-            fill(&mut new.kernel, old.kernel);
-            fill(&mut new.ramdisk, old.ramdisk);
-        }
-        fill(&mut new.deploy_interface, old.deploy_interface);
-        if !new.image.as_ref().is_some_and(|it| ImageRequest::is_prepared(&it.source)) {
+        fill(&mut new.interface, old.interface);
+        if !new.image().is_some_and(ImageInput::is_prepared) {
             fill(&mut new.download_source, old.download_source);
         }
-        if !new.kernel.is_empty() || old.installer.is_some() {
+        if new.kernel().is_some() || old.installer.is_some() {
             fill(&mut new.kernel_arguments, old.kernel_arguments);
         }
         if let Some(old) = old.installer {
@@ -120,9 +162,9 @@ impl Terms {
         new
     }
 
+    /// Completes a checked request with the rest of what it keeps.
     pub(crate) fn inherit_from(
         &self,
-
         previous: &Deployment,
         mut new: DeploymentSpec,
     ) -> Result<DeploymentSpec, Invalid> {
@@ -133,7 +175,7 @@ impl Terms {
             old.bootc.iter_mut().for_each(|it| it.authorized_keys.clear());
         }
         let interface = new.detected().deploy_interface;
-        let is_same_interface = interface == old.interface;
+        let is_same_interface = interface == previous.spec.deploy_interface;
         if !is_same_interface && !new.uses_disks() {
             return Ok(new);
         }
@@ -145,16 +187,18 @@ impl Terms {
             });
         }
         if old.boot_timeout_seconds.is_some() {
-            fill(&mut new.boot_timeout_seconds, old.boot_timeout_seconds);
+            if new.boot_timeout_seconds.is_none() {
+                new.boot_timeout_seconds = old.boot_timeout_seconds;
+                new.has_exact_boot_timeout = old.has_exact_boot_timeout;
+            }
             // The drive carries the report.
             fill(
                 &mut new.config_drive,
                 (interface != DeployInterface::Ramdisk).then(ConfigDrive::default),
             );
         }
-        let no_sizes = PartitionLayout { root_gib: None, swap_mib: None, ephemeral: None };
-        if new.partitions == Some(no_sizes) {
-            new.partitions = old.partitions.or(new.partitions);
+        if new.partitions == Some(PartitionLayout::default()) && old.partitions.is_some() {
+            new.partitions.clone_from(&previous.spec.partitions);
         }
         if !is_same_interface {
             return Ok(new);
@@ -182,7 +226,10 @@ impl Deployment {
             Part::ConfigDrive => own.config_drive.clone_from(&spec.config_drive),
             Part::DeploySteps => own.deploy_steps.clone_from(&spec.deploy_steps),
             Part::Partitions => own.partitions.clone_from(&spec.partitions),
-            Part::BootWait => own.boot_timeout_seconds = spec.boot_timeout_seconds,
+            Part::BootWait => {
+                own.boot_timeout_seconds = spec.boot_timeout_seconds;
+                own.has_exact_boot_timeout = spec.has_exact_boot_timeout;
+            }
             Part::Options => {
                 own.bootc.clone_from(&spec.bootc);
                 let template = spec.installation.as_ref().and_then(|it| it.ks_template.as_ref());
@@ -200,8 +247,8 @@ fn fill<T: Default + PartialEq>(field: &mut T, old: T) {
     }
 }
 
-fn fill_partitions(request: &mut SourceRequest, old: PartitionRequest) {
-    let Some(image) = &mut request.image else { return };
+fn fill_partitions(request: &mut DeploymentInput, old: PartitionInput) {
+    let Some(image) = request.image_mut() else { return };
     fill(&mut image.image_type, ImageType::Partition.as_str().to_owned());
     if image.image_type == ImageType::Partition.as_str() {
         let new = request.partitions.get_or_insert_default();

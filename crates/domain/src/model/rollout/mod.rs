@@ -19,7 +19,10 @@ use crate::model::ids::{NodeId, PlanId, RolloutId};
 use crate::model::{Cause, Invalid, RequestError, Timestamp};
 
 pub use schedule::{Group, KeyLimit, RolloutOptions, Schedule, Turns};
-pub use spec::{HealthCheck, HealthCheckKind, IN_FLIGHT_MAX, Limits, NODES_MAX, RolloutSpec};
+pub use spec::{
+    HealthCheck, HealthCheckKind, IN_FLIGHT_MAX, Limits, NODES_MAX, RolloutSpec, RolloutWork,
+    Selection,
+};
 
 /// The reason for skipping a node that needs nothing. The text is stored format.
 pub(crate) const NO_DRIFT: &str = "has no drift";
@@ -57,6 +60,9 @@ pub struct Rollout {
     /// The number of failures before the last resume. They no longer count towards stopping the
     /// rollout.
     pub pardoned: usize,
+    /// The schedule and its progress, if the rollout has runbooks, limits for keys or releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub turns: Option<Turns>,
 }
 
 /// The machines of a rollout, chosen when it begins.
@@ -217,6 +223,7 @@ impl Rollout {
             in_flight: OrdSet::new(),
             failures: Vector::new(),
             pardoned: 0,
+            turns: None,
         }
     }
 
@@ -243,6 +250,16 @@ impl Rollout {
     #[must_use]
     pub fn deployment_of(&self, node: NodeId) -> PlanId {
         PlanId::new(Uuid::new_v5(&self.id.as_uuid(), node.as_uuid().as_bytes()))
+    }
+
+    /// The number of nodes that the caller has named, and that were skipped although they need the work.
+    #[must_use]
+    pub fn missed(&self) -> usize {
+        if self.spec.selection.is_some() {
+            return 0;
+        }
+        let reasons = self.plan.skipped.iter().map(|skipped| &skipped.reason);
+        reasons.filter(|reason| *reason != NO_DRIFT && !reason.starts_with(ON_REQUEST)).count()
     }
 
     /// Whether the rollout has yet to start this node.

@@ -159,7 +159,9 @@ pub struct Turns {
 }
 
 impl Turns {
-    pub(crate) fn new(schedule: Arc<Schedule>) -> Self {
+    /// The progress at the start.
+    #[must_use]
+    pub fn new(schedule: Arc<Schedule>) -> Self {
         let unread = schedule.unread.iter().copied().collect();
         let none = OrdSet::new;
         Self { schedule, waiting: none(), released: none(), dismissed: none(), unread }

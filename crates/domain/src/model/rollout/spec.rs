@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::Invalid;
 use crate::model::ids::NodeName;
-use crate::model::node::{DeploymentSpec, Node, Verb, check_boot_url};
+use crate::model::node::{Node, Verb, check_boot_url};
+use crate::model::order::DeployOrder;
 
 /// The maximum number of machines in one rollout.
 pub const NODES_MAX: usize = 10_000;
@@ -15,22 +16,39 @@ pub const IN_FLIGHT_MAX: u32 = 250;
 /// The maximum timeout of a health check.
 const HEALTH_LIMIT_SECONDS_MAX: u32 = 24 * 3600;
 
-/// The request for a rollout. It is immutable; the machines are selected once, at the start.
+/// The request for a rollout. The machines are selected once, at the start.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RolloutSpec {
     /// Unique among rollouts that have not ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<NodeName>,
-    /// `deploy`, `rebuild` for machines that hold a deployment, or `service` for runbooks.
-    pub verb: Verb,
-    /// The deployment for every machine. Unused with `service`.
-    pub deployment: DeploymentSpec,
+    pub work: RolloutWork,
     /// The concurrency and failure limits.
     pub limits: Limits,
     /// The check that a machine must pass to count as done. Without one, `active` is enough.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_check: Option<HealthCheck>,
+    /// Whether the nodes that have an allocation are left out.
+    pub skips_allocated: bool,
+    /// Set if a selector has chosen the nodes. The rollout then skips those that were set aside.
+    pub selection: Option<Selection>,
+}
+
+/// What a rollout does to each machine.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RolloutWork {
+    Deploy(Box<DeployOrder>),
+    /// Each turn completes the order from the node's previous deployment.
+    Rebuild(Box<DeployOrder>),
+    /// Each node runs the runbook that the rollout's schedule gives it.
+    Runbooks,
+}
+
+/// What the selector of a rollout has asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Selection {
+    /// Whether it asks for protected nodes.
+    pub includes_protected: bool,
 }
 
 /// The concurrency and failure limits of a rollout.
@@ -79,15 +97,45 @@ pub enum HealthCheckKind {
 }
 
 impl RolloutSpec {
-    /// The spec of a rollout whose options have runbooks.
+    /// A rollout of named nodes, with the default limits.
     #[must_use]
-    pub fn for_runbooks(
-        name: Option<NodeName>,
-        limits: Limits,
-        health_check: Option<HealthCheck>,
-    ) -> Self {
-        let deployment = DeploymentSpec::noop();
-        Self { name, verb: Verb::Service, deployment, limits, health_check }
+    pub fn new(work: RolloutWork) -> Self {
+        let limits = Limits::default();
+        Self {
+            name: None,
+            work,
+            limits,
+            health_check: None,
+            skips_allocated: false,
+            selection: None,
+        }
+    }
+
+    /// The name of its work in the API.
+    #[must_use]
+    pub const fn verb(&self) -> Verb {
+        match self.work {
+            RolloutWork::Deploy(_) => Verb::Deploy,
+            RolloutWork::Rebuild(_) => Verb::Rebuild,
+            RolloutWork::Runbooks => Verb::Service,
+        }
+    }
+
+    /// The deployment for every machine; `None` for runbooks.
+    #[must_use]
+    pub fn order(&self) -> Option<&DeployOrder> {
+        match &self.work {
+            RolloutWork::Deploy(order) | RolloutWork::Rebuild(order) => Some(order),
+            RolloutWork::Runbooks => None,
+        }
+    }
+
+    /// [`Self::order`], to change it.
+    pub fn order_mut(&mut self) -> Option<&mut DeployOrder> {
+        match &mut self.work {
+            RolloutWork::Deploy(order) | RolloutWork::Rebuild(order) => Some(order),
+            RolloutWork::Runbooks => None,
+        }
     }
 
     /// The URL of its health check, if it has one.
@@ -112,13 +160,13 @@ impl RolloutSpec {
     /// Whether a canary's boot report stands in for a health check.
     #[must_use]
     pub fn tests_boot(&self) -> bool {
-        self.verb == Verb::Rebuild && self.health_check.is_none() && self.limits.canary > 0
+        self.verb() == Verb::Rebuild && self.health_check.is_none() && self.limits.canary > 0
     }
 
     /// Whether the rollout runs runbooks, and deploys nothing.
     #[must_use]
     pub fn runs_runbooks(&self) -> bool {
-        self.verb == Verb::Service
+        self.work == RolloutWork::Runbooks
     }
 
     /// Validates the fields that do not depend on the state.
@@ -126,16 +174,12 @@ impl RolloutSpec {
     /// # Errors
     /// [`Invalid`] with the field's path from `spec`.
     pub fn check(&self) -> Result<(), Invalid> {
-        if ![Verb::Deploy, Verb::Rebuild].contains(&self.verb) {
-            return Err(Invalid::new("verb", self.verb.as_str(), "is neither deploy nor rebuild"));
-        }
-        self.check_limits()?;
-        self.deployment.check().map_err(|invalid| invalid.under("deployment"))
-    }
-
-    pub(crate) fn check_limits(&self) -> Result<(), Invalid> {
         self.limits.check()?;
-        self.health_check.iter().try_for_each(HealthCheck::check)
+        self.health_check.iter().try_for_each(HealthCheck::check)?;
+        match self.order() {
+            Some(order) => order.spec.check().map_err(|invalid| invalid.under("deployment")),
+            None => Ok(()),
+        }
     }
 }
 

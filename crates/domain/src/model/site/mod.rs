@@ -56,8 +56,4 @@ pub struct Site {
     pub pending_evictions: BTreeMap<String, BTreeSet<String>>,
 }
 
-impl Site {
-    pub(crate) fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
+impl Site {}

@@ -4,14 +4,14 @@ use super::{
     Refusal, View, check_cleaned, check_erased, check_own_system, check_owner, check_released,
     check_replacement, denied, grants, is_seen,
 };
-use crate::machine::{CommandBody, ProvisionVerb, State};
+use crate::machine::{CommandBody, State};
 use crate::model::ids::NodeId;
 use crate::model::network::is_network_key;
 use crate::model::node::{
     DeployInterface, FieldChange, ManagementChange, Node, NodeSpec, PowerState, PowerTarget,
     ProvisionState,
 };
-use crate::model::order::PRIVATE_PARTS;
+use crate::model::order::{Action, PRIVATE_PARTS};
 use crate::model::tenure::Item;
 use crate::model::{Cause, Invalid, RequestError};
 
@@ -39,14 +39,15 @@ pub fn check_change(
     let Some(name) = project else { return Ok(()) };
     let node = seen_node(name, state, node)?;
     check_released(project, state, node)?;
-    if runs_own_code(body.order()) || starts_medium(node, body.order()) {
+    let Some(action) = body.action() else { return check_relation(name, state, node, body) };
+    if runs_own_code(action) || starts_medium(node, action) {
         check_erased(project, state, node)?;
-    } else if reaches_disks(body.order()) {
+    } else if reaches_disks(action) {
         check_cleaned(project, state, node)?;
     }
-    check_relation(name, state, node, body)?;
+    check_action(project, state, node, action)?;
     // This adoption trusts its caller that the machine runs a system, and not the agent.
-    if matches!(body.order(), CommandBody::Provision { verb: ProvisionVerb::Adopt(_), .. })
+    if matches!(action, Action::Adopt(_))
         && state.attachment(node.id).is_stale
         && node.spec.separates_tenants()
     {
@@ -54,7 +55,7 @@ pub fn check_change(
                       ask an operator to adopt it";
         return Err(denied(project, "adopt", node, reason));
     }
-    grants::check_order(name, state, node, body)
+    grants::check_order(name, state, node, action)
 }
 
 /// Refuses to deploy the instance of the project that `instance_info` names onto another project's
@@ -95,7 +96,51 @@ pub(super) fn seen_node<'a>(
         .ok_or_else(|| Refusal::Rejected(RequestError::not_found("node", &id.to_string())))
 }
 
-/// Checks that the project is the node's owner or its system's user, as the command requires.
+/// Checks that the project is the node's owner or its system's user, as the order requires.
+fn check_action(
+    project: Option<&str>,
+    state: &State,
+    node: &Node,
+    action: &Action,
+) -> Result<(), Refusal> {
+    let as_owner = |action| check_owner(project, action, node);
+    let as_user = |action| as_owner(action).and_then(|()| check_own_system(project, state, node));
+    let view = View::new(project, state, node);
+    match action {
+        Action::Deploy(_) | Action::ProvideAndDeploy(_) | Action::Rebuild(_) | Action::Adopt(_) => {
+            check_replacement(project, state, node, inherits(view, action))?;
+            // From `manageable`, the order cleans the node first.
+            if node.provision.state == ProvisionState::Manageable && !state.needs_power_off(node) {
+                return Ok(());
+            }
+            check_cleaned(project, state, node)
+        }
+        // An inspection would accept the loss of a disk that can return with its data.
+        Action::Inspect
+            if state.survey(node.id).is_some_and(|survey| survey.missing_count > 0)
+                && !view.admits(&Item::Disks) =>
+        {
+            let reason = "a disk with an earlier tenant's data is missing; ask an operator to \
+                          reconnect it, or to inspect the node";
+            Err(denied(project, "inspect", node, reason))
+        }
+        Action::Power { target: PowerTarget::Nmi, .. } => as_user("send an NMI to"),
+        Action::Power { boot_device: Some(_), .. } => as_user("set the boot device of"),
+        Action::Management(ManagementChange::Indicator(_)) => as_owner("set the indicator of"),
+        Action::Stage(_) => as_owner("stage an image on"),
+        Action::Undeploy | Action::Abort | Action::Manage | Action::Power { .. } => Ok(()),
+        Action::Inspect
+        | Action::Clean(_)
+        | Action::Provide
+        | Action::Rescue { .. }
+        | Action::Unrescue
+        | Action::Service(_)
+        | Action::Unhold
+        | Action::Management(_) => check_own_system(project, state, node),
+    }
+}
+
+/// [`check_action`] for a command that is no order.
 #[expect(clippy::wildcard_enum_match_arm, reason = "a new command is denied to projects")]
 fn check_relation(
     name: &str,
@@ -106,50 +151,12 @@ fn check_relation(
     let project = Some(name);
     let as_owner = |action| check_owner(project, action, node);
     let as_user = |action| as_owner(action).and_then(|()| check_own_system(project, state, node));
-    match body.order() {
-        CommandBody::Provision {
-            verb: ProvisionVerb::Undeploy | ProvisionVerb::Abort | ProvisionVerb::Manage,
-            ..
+    match body {
+        CommandBody::CallBack { .. } => Ok(()),
+        CommandBody::AttachVif { .. } | CommandBody::DetachVif { .. } => {
+            check_own_system(project, state, node)
         }
-        | CommandBody::CallBack { .. } => Ok(()),
-        CommandBody::Provision {
-            verb: ProvisionVerb::Deploy(_) | ProvisionVerb::Rebuild(_) | ProvisionVerb::Adopt(_),
-            ..
-        }
-        | CommandBody::ProvideAndDeploy { .. } => {
-            check_replacement(
-                project,
-                state,
-                node,
-                inherits(View::new(project, state, node), body),
-            )?;
-            // From `manageable`, the order cleans the node first.
-            if node.provision.state == ProvisionState::Manageable && !state.needs_power_off(node) {
-                return Ok(());
-            }
-            check_cleaned(project, state, node)
-        }
-        // An inspection would accept the loss of a disk that can return with its data.
-        CommandBody::Provision { verb: ProvisionVerb::Inspect, .. }
-            if state.survey(node.id).is_some_and(|it| it.missing_count > 0)
-                && !View::new(project, state, node).admits(&Item::Disks) =>
-        {
-            let reason = "a disk with an earlier tenant's data is missing; ask an operator to \
-                          reconnect it, or to inspect the node";
-            Err(denied(project, "inspect", node, reason))
-        }
-        CommandBody::SetPower { target: PowerTarget::Nmi, .. } => as_user("send an NMI to"),
-        CommandBody::SetPower { boot_device: Some(_), .. } => as_user("set the boot device of"),
-        CommandBody::SetManagement { change: ManagementChange::Indicator(_), .. } => {
-            as_owner("set the indicator of")
-        }
-        CommandBody::SetPower { .. } => Ok(()),
-        CommandBody::Provision { .. }
-        | CommandBody::SetManagement { .. }
-        | CommandBody::AttachVif { .. }
-        | CommandBody::DetachVif { .. } => check_own_system(project, state, node),
         CommandBody::SetMaintenance { .. } => as_owner("set the maintenance of"),
-        CommandBody::StageImage { .. } => as_owner("stage an image on"),
         CommandBody::HandOverNodes { owner, .. } => {
             as_user("hand over")?;
             match owner.iter().all(|it| it == name) {
@@ -160,9 +167,8 @@ fn check_relation(
         CommandBody::UpdateNode { changes, .. } => {
             let mut spec = NodeSpec::clone(&node.spec);
             changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
-            let marks_lease = body.terms().is_some_and(|it| it.automatic_lessee.is_some());
             let is_note = |it| is_of_extra(it) && name != node.spec.owner;
-            if !marks_lease && changes.iter().all(|it| is_of_instance(it) || is_note(it)) {
+            if changes.iter().all(|it| is_of_instance(it) || is_note(it)) {
                 check_own_system(project, state, node)?;
                 return check_notes(name, state, node, &spec);
             }
@@ -174,12 +180,12 @@ fn check_relation(
 }
 
 /// Whether the order is completed from a deployment, other than by repeating the caller's own.
-fn inherits(view: View<'_, '_>, body: &CommandBody) -> bool {
-    let CommandBody::Provision { verb: ProvisionVerb::Rebuild(spec), .. } = body.order() else {
-        return false;
-    };
-    let keeps = |part| body.terms().is_none_or(|it| it.keeps(part));
-    if spec.is_some() { PRIVATE_PARTS.into_iter().any(keeps) } else { view.hides_deployment() }
+fn inherits(view: View<'_, '_>, action: &Action) -> bool {
+    let Action::Rebuild(order) = action else { return false };
+    if order.is_repeat {
+        return view.hides_deployment();
+    }
+    PRIVATE_PARTS.into_iter().any(|part| order.reset.keeps(part))
 }
 
 /// A lessee's keys end with its lease, so it cannot take those of the owner or an operator.
@@ -192,40 +198,40 @@ fn check_notes(name: &str, state: &State, node: &Node, spec: &NodeSpec) -> Resul
     })
 }
 
-/// Whether the command lets its caller use what is on the disks.
-const fn reaches_disks(body: &CommandBody) -> bool {
+/// Whether the order lets its caller use what is on the disks.
+const fn reaches_disks(action: &Action) -> bool {
     matches!(
-        body,
-        CommandBody::Provision {
-            verb: ProvisionVerb::Adopt(_)
-                | ProvisionVerb::Clean(_)
-                | ProvisionVerb::Rescue { .. }
-                | ProvisionVerb::Service(_),
-            ..
-        } | CommandBody::SetManagement { .. }
-            | CommandBody::SetPower { boot_device: Some(_), .. }
-            | CommandBody::StageImage { .. }
+        action,
+        Action::Adopt(_)
+            | Action::Clean(_)
+            | Action::Rescue { .. }
+            | Action::Service(_)
+            | Action::Management(_)
+            | Action::Power { boot_device: Some(_), .. }
+            | Action::Stage(_)
     )
 }
 
-/// Whether the command lets its caller read the disks' bytes, with no erasure before.
-fn runs_own_code(body: &CommandBody) -> bool {
-    use ProvisionVerb::{Adopt, Clean, Deploy, Rebuild, Rescue, Service};
-    let CommandBody::Provision { verb, .. } = body else {
-        return matches!(
-            body,
-            CommandBody::SetManagement { change: ManagementChange::VirtualMedia(Some(_)), .. }
-                | CommandBody::SetPower { boot_device: Some(_), .. }
-        );
-    };
-    matches!(verb, Adopt(_) | Rescue { .. } | Service(_))
-        || matches!(verb, Clean(steps) if steps.iter().any(|it| it.requested().is_some()))
-        || matches!(verb, Deploy(spec) | Rebuild(Some(spec)) if !spec.installs_system())
+/// Whether the order lets its caller read the disks' bytes, with no erasure before.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other actions run nothing of the caller's")]
+fn runs_own_code(action: &Action) -> bool {
+    match action {
+        Action::Adopt(_)
+        | Action::Rescue { .. }
+        | Action::Service(_)
+        | Action::Management(ManagementChange::VirtualMedia(Some(_)))
+        | Action::Power { boot_device: Some(_), .. } => true,
+        Action::Clean(steps) => steps.iter().any(|step| step.requested().is_some()),
+        Action::Deploy(order) | Action::Rebuild(order) => {
+            !order.is_repeat && !order.spec.installs_system()
+        }
+        _ => false,
+    }
 }
 
-/// Whether the command may boot the medium of an unused machine.
-fn starts_medium(node: &Node, body: &CommandBody) -> bool {
-    matches!(body, CommandBody::SetPower { target, .. } if target.state() == PowerState::On)
+/// Whether the order may boot the medium of an unused machine.
+fn starts_medium(node: &Node, action: &Action) -> bool {
+    matches!(action, Action::Power { target, .. } if target.state() == PowerState::On)
         && node.deployment.is_none()
         && node.management.has_medium()
 }

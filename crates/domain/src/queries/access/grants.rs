@@ -3,13 +3,13 @@
 use uuid::Uuid;
 
 use super::{Refusal, denied};
+use crate::machine::State;
 use crate::machine::rules::grants::{
     RAMDISK_KEYS, Risk, is_in_template, risk_of_interface, risk_of_step,
 };
-use crate::machine::{CommandBody, ProvisionVerb, State};
 use crate::model::ids::PlanId;
 use crate::model::node::{DeploymentSpec, Node, NodeSpec, Plan, Step};
-use crate::model::order::Terms;
+use crate::model::order::Action;
 use crate::model::site::grants::DEPLOY_RAMDISK;
 use crate::model::site::settings::{Key, PROJECT_INTERFACES, PROJECT_SOURCES, PROJECT_STEPS};
 
@@ -99,44 +99,36 @@ pub fn check_granted(
 }
 
 /// Checks all that an order would run, with the parts that a rebuild inherits.
-#[expect(clippy::wildcard_enum_match_arm, reason = "other commands run nothing of the caller's")]
 pub(super) fn check_order(
     project: &str,
     state: &State,
     node: &Node,
-    body: &CommandBody,
+    action: &Action,
 ) -> Result<(), Refusal> {
     let request = Request { state, project, node };
-    let verb = match body.order() {
-        CommandBody::Provision { verb, .. } => verb,
-        CommandBody::ProvideAndDeploy { spec, .. } => return request.check_deployment(spec),
-        _ => return Ok(()),
-    };
-    let no_terms = Terms::default();
-    match verb {
+    match action {
         // A later rebuild runs what an adoption has stored.
-        ProvisionVerb::Deploy(spec) | ProvisionVerb::Adopt(spec) => request.check_deployment(spec),
-        ProvisionVerb::Rebuild(Some(spec)) => {
-            let terms = body.terms().unwrap_or(&no_terms);
-            request.check_rebuild(&state.inherit(node, None, terms, (**spec).clone())?)
+        Action::Deploy(order) | Action::ProvideAndDeploy(order) | Action::Adopt(order) => {
+            request.check_deployment(&order.spec)
         }
-        ProvisionVerb::Rebuild(None) => {
-            state.repeated_request(node).map_or(Ok(()), |spec| request.check_rebuild(&spec))
-        }
-        ProvisionVerb::Clean(steps) => {
+        Action::Rebuild(order) => request.check_rebuild(&order.spec),
+        Action::Clean(steps) => {
             steps.iter().try_for_each(|step| request.check_step(&step.on(node)))
         }
-        ProvisionVerb::Service(steps) => {
+        Action::Service(steps) => {
             steps.iter().try_for_each(|step| request.check_step(&Step::asked_for(step.clone())))
         }
-        ProvisionVerb::Manage
-        | ProvisionVerb::Inspect
-        | ProvisionVerb::Provide
-        | ProvisionVerb::Undeploy
-        | ProvisionVerb::Abort
-        | ProvisionVerb::Rescue { .. }
-        | ProvisionVerb::Unrescue
-        | ProvisionVerb::Unhold => Ok(()),
+        Action::Manage
+        | Action::Inspect
+        | Action::Provide
+        | Action::Undeploy
+        | Action::Abort
+        | Action::Rescue { .. }
+        | Action::Unrescue
+        | Action::Stage(_)
+        | Action::Power { .. }
+        | Action::Management(_)
+        | Action::Unhold => Ok(()),
     }
 }
 

@@ -27,7 +27,7 @@ fn inventory_with_neighbour(switch_port: &str) -> Inventory {
 }
 
 fn inspect(world: &mut World, switch_port: &str) {
-    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.verb(Action::Inspect).unwrap();
     world.begin(Step::PrepareInspection);
     let inventory = inventory_with_neighbour(switch_port);
     let inspected = Inspected { inventory, changes: vec![], ports: vec![], firmware: None };
@@ -68,7 +68,7 @@ fn moved_cable_stops_a_deployment_before_it_writes() {
 fn second_node_on_a_switch_port_fails_before_any_move() {
     let mut world = active();
     add_node(&mut world, 2, "ironic-networking", Some("P1"));
-    assert_eq!(moves(&mut world, |world| run(world, ProvisionVerb::Provide)), []);
+    assert_eq!(moves(&mut world, |world| run(world, Action::Provide)), []);
     assert_eq!(reason(&world), "SWITCH_PORT_SHARED");
 }
 

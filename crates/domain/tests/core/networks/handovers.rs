@@ -1,10 +1,10 @@
 //! The VLANs of a node whose lessee changes, including between a backup and its restore.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::tenancy::Inherited;
 use bessemer_domain::model::network::Network;
 use bessemer_domain::model::node::{FieldChange, PowerState, PowerTarget, ProvisionState, Step};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::port::PortChange;
 use bessemer_domain::queries::access::check_change;
 
@@ -16,15 +16,16 @@ use crate::handovers::with_key;
 use crate::occupants::{release, restore};
 use crate::standby::keep_after;
 use crate::world::{World, deployment};
+use bessemer_domain::model::order::Order;
 
-fn adopt() -> ProvisionVerb {
-    ProvisionVerb::Adopt(Box::new(deployment()))
+fn adopt() -> Action {
+    Action::Adopt(deployment().into())
 }
 
 /// A node that `red` has used on VLAN 100. Its idle agent runs on the cleaning network.
 fn idling() -> World {
     let mut world = active();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     keep_after(&mut world, Step::TearDownCleaning);
     world.settle();
     assert!(world.node().has_idle_agent() && applied(&world).starts_with("cleaning"));
@@ -37,7 +38,7 @@ fn vlan_change_is_refused_while_previous_lessees_system_runs() {
     lease(&mut world, "blue");
     let error = set_vlan(&mut world, 200).unwrap_err().to_string();
     assert!(error.contains("undeploy"), "{error}");
-    run(&mut world, ProvisionVerb::Undeploy);
+    run(&mut world, Action::Undeploy);
     set_vlan(&mut world, 200).unwrap();
 }
 
@@ -46,7 +47,7 @@ fn vlan_change_is_refused_while_previous_lessees_system_is_intact() {
     let mut world = active();
     world.keep_disks();
     lease(&mut world, "blue");
-    run(&mut world, ProvisionVerb::Rebuild(Some(Box::new(with_key("blue", None)))));
+    run(&mut world, Action::Rebuild(with_key("blue", None).into()));
     assert!(world.state.can_revert(world.node()));
     assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromLessee));
     assert!(set_vlan(&mut world, 200).unwrap_err().to_string().contains("undeploy"));
@@ -118,7 +119,7 @@ fn project_cannot_take_a_restored_idle_agent_to_its_network() {
         let node = world.subject;
         restore(&mut world);
         release(&mut world, &[node], false);
-        let body = CommandBody::Provision { node, expected_version: None, verb: adopt() };
+        let body = CommandBody::from(Order::new(node, adopt()));
         let refusal = check_change(Some("red"), &world.state, node, &body).unwrap_err();
         assert!(format!("{refusal:?}").contains("power it off first"), "{refusal:?}");
 
@@ -151,7 +152,7 @@ fn adoption_of_an_observed_node_resumes_no_move_from_the_backup() {
 fn adoption_without_a_vlan_stops_an_agent_that_may_still_run() {
     let mut world = active();
     edit_port(&mut world, PortChange::ExtraKey("switchport".to_owned(), None)).unwrap();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.begin(Step::EraseDevicesMetadata);
     fail_step(&mut world);
     world.expect(CommandBody::ReportPower {
@@ -161,7 +162,7 @@ fn adoption_without_a_vlan_stops_an_agent_that_may_still_run() {
         result: Err("the BMC does not respond".to_owned()),
     });
     world.settle();
-    run(&mut world, ProvisionVerb::Manage);
+    run(&mut world, Action::Manage);
     assert!(applied(&world).starts_with("idle"));
 
     world.verb(adopt()).unwrap();
@@ -194,7 +195,7 @@ fn test_deployment_of_the_site_leaves_a_vlan_with_its_tenant() {
     let mut world = available();
     lease(&mut world, "");
     run_deploy(&mut world);
-    run(&mut world, ProvisionVerb::Undeploy);
+    run(&mut world, Action::Undeploy);
     lease(&mut world, "blue");
     run_deploy(&mut world);
     assert_eq!(super::reason(&world), "NETWORK_OF_ANOTHER");

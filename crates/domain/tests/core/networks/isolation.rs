@@ -7,6 +7,9 @@ use bessemer_domain::queries::network::may_start_agent;
 
 use super::*;
 use crate::handovers::{allocate, with_key};
+use bessemer_domain::model::node::DeploymentSpec;
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::Order;
 
 fn own(world: &mut World, project: &str) -> Outcome {
     world.update(FieldChange::Owner(project.to_owned()))
@@ -14,11 +17,7 @@ fn own(world: &mut World, project: &str) -> Outcome {
 
 fn set_medium(world: &mut World, url: Option<&str>) {
     let change = ManagementChange::VirtualMedia(url.map(str::to_owned));
-    world.expect(CommandBody::SetManagement {
-        node: world.subject,
-        expected_version: None,
-        change,
-    });
+    world.expect(CommandBody::from(Order::new(world.subject, Action::Management(change))));
     world.settle();
 }
 
@@ -68,7 +67,7 @@ fn handover_takes_the_vlan_along_unless_another_system_is_on_it() {
     set_vlan(&mut world, 101).unwrap();
     world.settle();
     lease(&mut world, "red");
-    run(&mut world, ProvisionVerb::Rebuild(Some(Box::new(deployment()))));
+    run(&mut world, Action::Rebuild(deployment().into()));
     assert!(applied(&world).ends_with("=101") && world.node().last_error.is_none());
 }
 
@@ -78,14 +77,14 @@ fn shared_vlan_of_an_older_version_is_reported_and_can_be_repaired() {
     add_owners_system(&mut world, 1, 100);
     add_owners_system(&mut world, 2, 100);
     let mut stored = serde_json::json!(world.state);
-    stored["nodes"][world.subject.to_string()]["spec"]["lessee"] = "red".into();
-    let network = &mut stored["facts"][world.subject.to_string()]["network"];
+    stored["records"][world.subject.to_string()]["node"]["spec"]["lessee"] = "red".into();
+    let network = &mut stored["records"][world.subject.to_string()]["parts"]["network"];
     *network = serde_json::from_str(&network.to_string().replace("\"site\"", "\"red\"")).unwrap();
     world.state = serde_json::from_str(&stored.to_string()).unwrap();
     assert_eq!(shared_networks(&world), ["VLAN 100", "VLAN 100"]);
 
     world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.settle();
     assert_eq!(shared_networks(&world), [""; 0]);
 }
@@ -95,14 +94,14 @@ fn vlan_change_is_refused_after_each_kind_of_handover() {
     let changes: [fn(&mut World); 3] = [
         |world| lease(world, ""),
         |world| {
-            world.verb(ProvisionVerb::Rescue { password_hash: "hash".to_owned() }).unwrap();
+            world.verb(Action::Rescue { password_hash: "hash".to_owned() }).unwrap();
             world.begin(Step::Rescue);
             fail_step(world);
             world.settle();
             lease(world, "blue");
         },
         |world| {
-            run(world, ProvisionVerb::Undeploy);
+            run(world, Action::Undeploy);
             add_owners_system(world, 2, 101);
             own(world, "other-site").unwrap();
         },
@@ -138,7 +137,7 @@ fn console_is_closed_to_later_tenants_until_the_node_is_cleaned() {
     assert!(!may_open(&world, "blue") && may_open(&world, "site"));
     own(&mut world, "other-site").unwrap();
     assert!(!may_open(&world, "other-site"));
-    run(&mut world, ProvisionVerb::Undeploy);
+    run(&mut world, Action::Undeploy);
     assert!(may_open(&world, "blue") && may_open(&world, "other-site"));
 }
 
@@ -166,7 +165,7 @@ fn disk_must_be_selected_until_a_step_has_booted_the_system() {
 #[test]
 fn operators_rebuild_hands_a_machine_over_only_once_it_has_replaced_the_system() {
     let may_open = |world: &World| check_console(Some("blue"), &world.state, world.node()).is_ok();
-    let rebuild = |spec| ProvisionVerb::Rebuild(Some(Box::new(spec)));
+    let rebuild = |spec: DeploymentSpec| Action::Rebuild(spec.into());
     let mut world = World::available();
     world.keep_disks();
     lease(&mut world, "red");
@@ -186,7 +185,7 @@ fn operators_rebuild_hands_a_machine_over_only_once_it_has_replaced_the_system()
 #[test]
 fn vlan_stays_reserved_while_its_system_is_on_a_service_network() {
     let mut world = active();
-    world.verb(ProvisionVerb::Service(vec![crate::world::requested("burn_in", 1)])).unwrap();
+    world.verb(Action::Service(vec![crate::world::requested("burn_in", 1)])).unwrap();
     world.begin(crate::world::plugin_step("burn_in", 1));
     assert!(applied(&world).starts_with("servicing"), "{}", applied(&world));
     add_available(&mut world, 2, "blue", 100);
@@ -224,8 +223,8 @@ fn medium_of_a_tenant_closes_the_machine_until_it_is_cleaned() {
         assert!(!may_open(&world) && !allocate(&mut world, 1));
         let failed = format!("{:?}", world.events().last());
         assert!(failed.contains("node n1 has not been cleaned"), "{failed}");
-        run(&mut world, ProvisionVerb::Manage);
-        run(&mut world, ProvisionVerb::Provide);
+        run(&mut world, Action::Manage);
+        run(&mut world, Action::Provide);
         assert!(may_open(&world) && allocate(&mut world, 2));
     }
 }
@@ -244,7 +243,7 @@ fn medium_of_an_unused_node_is_detached_when_its_tenant_loses_the_node() {
         world.update(first).unwrap();
         let change = ManagementChange::VirtualMedia(Some(url.clone()));
         let node = world.subject;
-        world.expect(CommandBody::SetManagement { node, expected_version: None, change });
+        world.expect(CommandBody::from(Order::new(node, Action::Management(change))));
         world.update(then.clone()).unwrap();
         let pending: Vec<_> =
             world.node().management.requests.iter().map(|it| &it.change).collect();
@@ -271,26 +270,20 @@ fn provide_without_cleaning_opens_a_node_only_once_its_medium_is_detached_and_st
     };
     world.expect(report);
 
-    let start = CommandBody::SetPower {
-        node: world.subject,
-        expected_version: None,
-        target: PowerTarget::On,
-        limit_seconds: None,
-        boot_device: None,
-    };
+    let start = CommandBody::from(Order::new(world.subject, Action::power(PowerTarget::On)));
     check_change(Some("blue"), &world.state, world.subject, &start).unwrap_err();
 
     set_power(&mut world, PowerTarget::On);
     for _ in 0..2 {
-        run(&mut world, ProvisionVerb::Manage);
-        run(&mut world, ProvisionVerb::Provide);
+        run(&mut world, Action::Manage);
+        run(&mut world, Action::Provide);
         assert_eq!(world.node().management.virtual_media, None);
         let refusal = check_console(Some("blue"), &world.state, world.node()).unwrap_err();
         assert!(refusal.to_string().contains("power it off"), "{refusal}");
     }
     set_power(&mut world, PowerTarget::Off);
-    run(&mut world, ProvisionVerb::Manage);
-    run(&mut world, ProvisionVerb::Provide);
+    run(&mut world, Action::Manage);
+    run(&mut world, Action::Provide);
     assert!(may_open(&world));
 }
 
@@ -309,7 +302,7 @@ fn new_owner_of_an_unused_node_removes_the_old_ones_items_and_keeps_the_lessees(
     for lessee in ["", "red"] {
         let mut world = site();
         add_node(&mut world, 1, "neutron", Some("p1"));
-        run(&mut world, ProvisionVerb::Provide);
+        run(&mut world, Action::Provide);
         world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
         own(&mut world, "blue").unwrap();
         assert!(allocate(&mut world, 1));
@@ -349,7 +342,7 @@ fn view_of_the_next_lessee_has_none_of_the_earlier_networks() {
     assert!(seen(&world, None).contains("3456") && !seen(&world, Some("blue")).contains("3456"));
 
     add_node(&mut world, 2, "neutron", Some("p2"));
-    run(&mut world, ProvisionVerb::Provide);
+    run(&mut world, Action::Provide);
     lease(&mut world, "red");
     vifs::attach(&mut world, "reds-vif").unwrap();
     run_deploy(&mut world);
@@ -369,13 +362,10 @@ fn new_owner_cannot_choose_what_an_earlier_system_boots() {
         (PowerTarget::Reboot, device, false),
         (PowerTarget::Nmi, None, false),
     ] {
-        let body = CommandBody::SetPower {
+        let body = CommandBody::from(Order::new(
             node,
-            expected_version: None,
-            target,
-            limit_seconds: None,
-            boot_device,
-        };
+            Action::Power { target, limit_seconds: None, boot_device },
+        ));
         assert_eq!(
             check_change(Some("blue"), &world.state, node, &body).is_ok(),
             is_allowed,

@@ -5,13 +5,13 @@ mod handovers;
 mod isolation;
 mod vifs;
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{NodeId, PortId, RestorationId};
 use bessemer_domain::model::network::{Attachment, Network};
 use bessemer_domain::model::node::{
     FieldChange, NodeSpec, PowerTarget, ProvisionState, Step, StepReport,
 };
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::port::{PortChange, PortSpec};
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::queries::effects::Effect;
@@ -23,6 +23,8 @@ use uuid::Uuid;
 use crate::node_record::observe;
 use crate::standby::{deploy, keep_after};
 use crate::world::{Outcome, World, deployment};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 const SWITCH: &str = "02:00:00:00:00:01";
 
@@ -57,12 +59,19 @@ fn add_node(world: &mut World, number: u8, interface: &str, switch_port: Option<
     world.subject = NodeId::new(Uuid::from_u128(0x100 + u128::from(number)));
     let interfaces = [("network".to_owned(), interface.to_owned())].into();
     let spec = Box::new(NodeSpec { driver: "fake".to_owned(), interfaces, ..NodeSpec::default() });
-    world.expect(CommandBody::CreateNode { node: world.subject, name: None, spec, ports: vec![] });
+    world.expect(CommandBody::CreateNode {
+        node: world.subject,
+        name: None,
+        spec,
+        ports: vec![],
+        has_system: false,
+        has_automatic_lessee: false,
+    });
     let mut spec =
         PortSpec::new(world.subject, format!("52:54:00:00:00:0{number}").parse().unwrap());
     spec.local_link_connection = switch_port.map(link).unwrap_or_default();
     world.expect(CommandBody::CreatePort { port: port_id(world), spec: Box::new(spec) });
-    run(world, ProvisionVerb::Manage);
+    run(world, Action::Manage);
 }
 
 fn link(switch_port: &str) -> serde_json::Map<String, Value> {
@@ -83,18 +92,18 @@ fn lease(world: &mut World, project: &str) {
     world.update(FieldChange::Lessee(project.to_owned())).unwrap();
 }
 
-fn run(world: &mut World, verb: ProvisionVerb) {
+fn run(world: &mut World, verb: Action) {
     world.verb(verb).unwrap();
     world.settle();
 }
 
 fn run_deploy(world: &mut World) {
-    run(world, ProvisionVerb::Deploy(Box::new(deployment())));
+    run(world, Action::Deploy(deployment().into()));
 }
 
 fn add_available(world: &mut World, number: u8, project: &str, vlan: u16) {
     add_node(world, number, "ironic-networking", Some(&format!("p{number}")));
-    run(world, ProvisionVerb::Provide);
+    run(world, Action::Provide);
     lease(world, project);
     set_vlan(world, vlan).unwrap();
     world.settle();
@@ -154,13 +163,7 @@ fn fail_move(world: &mut World) {
 
 fn power(world: &mut World, target: PowerTarget) {
     let node = world.subject;
-    world.expect(CommandBody::SetPower {
-        node,
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: None,
-    });
+    world.expect(CommandBody::from(Order::new(node, Action::power(target))));
 }
 
 fn reason(world: &World) -> &str {
@@ -173,10 +176,10 @@ pub(crate) fn scenario() -> World {
     fail_move(&mut world);
     power(&mut world, PowerTarget::Reboot);
     world.settle();
-    run(&mut world, ProvisionVerb::Undeploy);
+    run(&mut world, Action::Undeploy);
     world.update(FieldChange::Interface("network".to_owned(), None)).unwrap();
     vifs::add_deployed(&mut world);
-    run(&mut world, ProvisionVerb::Undeploy);
+    run(&mut world, Action::Undeploy);
     world
 }
 
@@ -189,11 +192,11 @@ fn each_operation_visits_its_networks_in_order() {
     assert_eq!(applied(&world), "tenant: p1 of switch S: access/native_vlan=100");
     let service = vec![crate::world::requested("burn_in", 1)];
     for (verb, networks) in [
-        (ProvisionVerb::Rescue { password_hash: "hash".to_owned() }, &[Rescuing, Tenant][..]),
-        (ProvisionVerb::Unrescue, &[]),
-        (ProvisionVerb::Service(service), &[Servicing, Tenant]),
-        (ProvisionVerb::Rebuild(None), &[Provisioning, Tenant]),
-        (ProvisionVerb::Undeploy, &[Idle, Cleaning, Idle]),
+        (Action::Rescue { password_hash: "hash".to_owned() }, &[Rescuing, Tenant][..]),
+        (Action::Unrescue, &[]),
+        (Action::Service(service), &[Servicing, Tenant]),
+        (Action::Rebuild(DeployOrder::repeat()), &[Provisioning, Tenant]),
+        (Action::Undeploy, &[Idle, Cleaning, Idle]),
     ] {
         let name = format!("{verb:?}");
         assert_eq!(moves(&mut world, |world| run(world, verb)), networks, "{name}");
@@ -205,7 +208,7 @@ fn each_operation_visits_its_networks_in_order() {
 fn noop_has_no_step_and_no_record() {
     let mut world = site();
     add_node(&mut world, 1, "noop", Some("p1"));
-    run(&mut world, ProvisionVerb::Provide);
+    run(&mut world, Action::Provide);
     run_deploy(&mut world);
     assert_eq!(world.node().plan.as_ref().unwrap().networks().count(), 0);
     assert!(world.events().all(|event| !event.name().contains("network")));
@@ -286,7 +289,7 @@ fn vlan_of_the_site_or_of_another_project_fails_before_any_move() {
 #[test]
 fn next_tenant_does_not_get_the_previous_tenants_vlan() {
     let mut world = active();
-    run(&mut world, ProvisionVerb::Undeploy);
+    run(&mut world, Action::Undeploy);
     lease(&mut world, "blue");
     run_deploy(&mut world);
     assert_eq!(reason(&world), "NETWORK_OF_ANOTHER");
@@ -316,7 +319,7 @@ fn fast_track_keeps_the_agents_network_until_it_ends() {
     let mut world = site();
     add_node(&mut world, 1, "ironic-networking", Some("p1"));
     set_vlan(&mut world, 100).unwrap();
-    world.verb(ProvisionVerb::Provide).unwrap();
+    world.verb(Action::Provide).unwrap();
     keep_after(&mut world, Step::TearDownCleaning);
     world.settle();
     assert!(world.node().has_idle_agent() && applied(&world).starts_with("cleaning"));
@@ -374,7 +377,7 @@ fn service_network_cannot_use_a_vlan_that_is_in_use() {
     add_node(&mut world, 2, "ironic-networking", Some("p2"));
     let own = Some("access/native_vlan=100".into());
     world.update(FieldChange::DriverInfoKey("cleaning_network".to_owned(), own)).unwrap();
-    assert_eq!(moves(&mut world, |world| run(world, ProvisionVerb::Provide)), []);
+    assert_eq!(moves(&mut world, |world| run(world, Action::Provide)), []);
     assert_eq!(reason(&world), "NETWORK_OF_ANOTHER");
 }
 
@@ -394,10 +397,10 @@ fn observed_node_has_its_ports_moved_only_after_the_takeover() {
         world.update(FieldChange::DriverInfoKey(key, Some(is_on.into()))).unwrap();
     };
     let mut world = available();
-    run(&mut world, ProvisionVerb::Manage);
+    run(&mut world, Action::Manage);
     observe(&mut world, true);
     let adopt_and_edit = |world: &mut World| {
-        run(world, ProvisionVerb::Adopt(Box::new(deployment())));
+        run(world, Action::Adopt(deployment().into()));
         set_vlan(world, 101).unwrap();
     };
     assert_eq!(moves(&mut world, adopt_and_edit), []);
@@ -408,7 +411,7 @@ fn observed_node_has_its_ports_moved_only_after_the_takeover() {
 fn site_does_not_put_another_projects_instance_on_the_last_lessees_vlan() {
     for (project, is_refused) in [(Some("blue"), true), (Some("red"), false), (None, false)] {
         let mut world = active();
-        run(&mut world, ProvisionVerb::Undeploy);
+        run(&mut world, Action::Undeploy);
         lease(&mut world, "");
         world
             .update(FieldChange::InstanceInfoKey("project_id".into(), project.map(Into::into)))

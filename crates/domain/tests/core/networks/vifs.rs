@@ -11,7 +11,7 @@ pub(super) fn attach(world: &mut World, id: &str) -> Outcome {
 
 pub(super) fn add_deployed(world: &mut World) {
     add_node(world, 2, "neutron", Some("p2"));
-    run(world, ProvisionVerb::Provide);
+    run(world, Action::Provide);
     attach(world, "a").unwrap();
     run_deploy(world);
 }
@@ -21,7 +21,7 @@ fn vif_is_bound_for_the_tenant_and_ends_with_the_deployment() {
     let mut world = site();
     add_deployed(&mut world);
     assert_eq!(applied(&world), "tenant: 52:54:00:00:00:02: VIF a");
-    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.verb(Action::Undeploy).unwrap();
     world.begin(Step::MoveNetwork(Network::Idle));
     assert_eq!(resets(&world), ["a"]);
     world.settle();
@@ -51,7 +51,7 @@ fn detaching_unbinds_a_running_system() {
 fn next_lessee_does_not_get_an_earlier_vif() {
     let mut world = site();
     add_node(&mut world, 2, "neutron", Some("p2"));
-    run(&mut world, ProvisionVerb::Provide);
+    run(&mut world, Action::Provide);
     lease(&mut world, "red");
     attach(&mut world, "a").unwrap();
     lease(&mut world, "blue");
@@ -73,7 +73,7 @@ fn observed_system_keeps_its_vifs() {
 fn vif_ends_with_an_expired_allocation() {
     let mut world = site();
     add_node(&mut world, 2, "neutron", Some("p2"));
-    run(&mut world, ProvisionVerb::Provide);
+    run(&mut world, Action::Provide);
     world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
     world.expect(crate::allocation_groups::request(&world, 1, "ttl:1"));
     attach(&mut world, "a").unwrap();

@@ -1,17 +1,20 @@
 //! Orders and rollouts that are conditional on an allocation.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::node::FieldChange;
-use bessemer_domain::model::order::{AllocationCondition, Terms};
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::AllocationCondition;
 use bessemer_domain::queries::warnings::of_allocation;
 use uuid::Uuid;
 
 use super::image;
 use crate::rollouts;
 use crate::world::World;
+use crate::world::only_if;
+use bessemer_domain::model::order::Order;
+use bessemer_domain::model::rollout::RolloutOptions;
 
 const JOB: AllocationId = AllocationId::new(Uuid::from_u128(0x200));
 
@@ -34,14 +37,17 @@ fn fleet() -> (World, Vec<NodeId>) {
     (world, nodes)
 }
 
-fn conditional(body: CommandBody, condition: AllocationCondition) -> CommandBody {
-    let terms = Terms { allocation: Some(condition), ..Terms::default() };
-    body.with_terms(terms)
+fn conditional(mut body: CommandBody, condition: AllocationCondition) -> CommandBody {
+    if let CommandBody::CreateRollout { spec, .. } = &mut body {
+        spec.skips_allocated = condition == AllocationCondition::Unallocated;
+        return body;
+    }
+    only_if(body, |it| it.allocation = Some(condition))
 }
 
 fn deploy(node: NodeId) -> CommandBody {
-    let verb = ProvisionVerb::Deploy(Box::new(image("os")));
-    CommandBody::Provision { node, expected_version: None, verb }
+    let verb = Action::Deploy(image("os").into());
+    CommandBody::from(Order::new(node, verb))
 }
 
 #[test]
@@ -72,6 +78,7 @@ fn rollout_skips_allocated_nodes_with_the_reason() {
         spec: Box::new(rollouts::spec(1, 1, 0)),
         nodes: nodes.clone(),
         image_bytes: None,
+        options: RolloutOptions::default(),
     };
     world.expect(conditional(create, AllocationCondition::Unallocated));
     let plan = &world.state.rollout(rollouts::id(1)).unwrap().plan;

@@ -1,7 +1,7 @@
 //! A request is compared with the deployed system, regardless of which caller ordered it.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{ConfigDrive, DeployInterface, DeploymentSpec};
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::order::Content;
 use bessemer_domain::queries::comparison::{Request, compare};
 
@@ -22,8 +22,8 @@ fn with_user_data(spec: DeploymentSpec) -> DeploymentSpec {
 
 fn adopted(spec: DeploymentSpec) -> World {
     let mut world = World::available();
-    order(&mut world, ProvisionVerb::Manage);
-    order(&mut world, ProvisionVerb::Adopt(Box::new(spec)));
+    order(&mut world, Action::Manage);
+    order(&mut world, Action::Adopt(spec.into()));
     world.settle();
     world
 }

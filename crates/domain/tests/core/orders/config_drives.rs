@@ -1,14 +1,17 @@
 //! Sealed config drives, and a rollout that gives each node its own network data.
 
 use bessemer_domain::ErrorKind;
-use bessemer_domain::model::node::{ConfigDrive, DriveHolder, DriveSlot, FieldChange, Verb};
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::node::{ConfigDrive, DriveHolder, DriveSlot, FieldChange};
 use bessemer_domain::model::rollout::RolloutSpec;
 use bessemer_domain::queries::warnings::of_network_cards;
 
 use super::*;
 use crate::rollouts;
 use crate::world::Outcome;
+use crate::world::with;
+use bessemer_domain::model::order::DeployOptions;
+use bessemer_domain::model::rollout::RolloutOptions;
+use bessemer_domain::model::rollout::RolloutWork;
 
 /// The core opens no part, so any text will do as a ciphertext.
 fn sealed(key: &str, part: &str) -> ConfigDrive {
@@ -42,18 +45,26 @@ fn has_old_key(world: &World) -> bool {
     serde_json::to_string(&world.state).unwrap().contains("sealed:v1:old:")
 }
 
-fn start_rollout(world: &mut World, deployment: DeploymentSpec, terms: Terms) {
-    let spec = Box::new(RolloutSpec { verb: Verb::Rebuild, deployment, ..rollouts::spec(1, 1, 0) });
+fn start_rollout(world: &mut World, deployment: DeploymentSpec, options: DeployOptions) {
+    let spec = Box::new(RolloutSpec {
+        work: RolloutWork::Rebuild(deployment.into()),
+        ..rollouts::spec(1, 1, 0)
+    });
     let nodes = vec![world.subject];
-    let body =
-        CommandBody::CreateRollout { rollout: rollouts::id(1), spec, nodes, image_bytes: None };
-    world.expect(body.with_terms(terms));
+    let body = CommandBody::CreateRollout {
+        rollout: rollouts::id(1),
+        spec,
+        nodes,
+        image_bytes: None,
+        options: RolloutOptions::default(),
+    };
+    world.expect(with(body, |it| it.options = options));
 }
 
 /// A rollout replaces the user data, and all drives are resealed before it has written.
 pub(crate) fn scenario() -> World {
     let mut world = active(with_drive(sealed("old", "vendor_data")));
-    start_rollout(&mut world, with_drive(sealed("old", "user_data")), Terms::default());
+    start_rollout(&mut world, with_drive(sealed("old", "user_data")), DeployOptions::default());
     reseal_all(&mut world);
     world
 }
@@ -101,8 +112,8 @@ fn rollout_gives_a_node_its_own_network_data() {
     let mut world = active(image("os"));
     let own = network_data("52:54:00:00:00:01");
     world.update(FieldChange::NetworkData(own.clone())).unwrap();
-    let terms = Terms { node_network_data: true, ..Terms::default() };
-    start_rollout(&mut world, image("new"), terms);
+    let options = DeployOptions { node_network_data: true, ..DeployOptions::default() };
+    start_rollout(&mut world, image("new"), options);
     let drive = world.node().deployment.as_ref().unwrap().spec.config_drive.clone().unwrap();
     assert_eq!(drive.network_data, Some(own));
 }

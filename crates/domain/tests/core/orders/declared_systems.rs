@@ -2,7 +2,6 @@
 
 use bessemer_domain::Cause;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::order::Terms;
 use bessemer_domain::queries::selection::Impact;
 use uuid::Uuid;
 
@@ -17,10 +16,16 @@ pub(crate) fn scenario() -> World {
     let mut world = World::new();
     let spec = Box::new((*world.node().spec).clone());
     world.subject = NodeId::new(Uuid::from_u128(77));
-    let create =
-        CommandBody::CreateNode { node: world.subject, name: None, spec, ports: Vec::new() };
-    world.expect(create.with_terms(Terms { has_system: true, ..Terms::default() }));
-    world.verb(ProvisionVerb::Manage).unwrap();
+    let create = CommandBody::CreateNode {
+        node: world.subject,
+        name: None,
+        spec,
+        ports: Vec::new(),
+        has_system: true,
+        has_automatic_lessee: false,
+    };
+    world.expect(create);
+    world.verb(Action::Manage).unwrap();
     world.settle();
     world
 }
@@ -28,8 +33,8 @@ pub(crate) fn scenario() -> World {
 #[test]
 fn selection_skips_a_declared_system_until_it_is_adopted_or_erased() {
     assert_eq!(skip_cause(&scenario()), Some(Cause::SystemNotAdopted));
-    let adopt = ProvisionVerb::Adopt(Box::new(image("old")));
-    for (verb, has_system) in [(adopt, true), (ProvisionVerb::Provide, false)] {
+    let adopt = Action::Adopt(image("old").into());
+    for (verb, has_system) in [(adopt, true), (Action::Provide, false)] {
         let mut world = scenario();
         order(&mut world, verb);
         world.settle();

@@ -1,7 +1,7 @@
 //! The installer's kernel and root's keys follow from the request, and are not stored in it.
 
 use bessemer_domain::model::node::{ConfigDrive, Installation, InstallationInput};
-use bessemer_domain::model::order::{Content, ImageRequest, SourceRequest, Terms};
+use bessemer_domain::model::order::{Content, DeploymentInput, Reset, Source};
 use bessemer_domain::queries::comparison::{Request, compare};
 
 use super::*;
@@ -16,7 +16,7 @@ fn from_tree(kernel: &str) -> DeploymentSpec {
 
 fn installed(spec: DeploymentSpec) -> World {
     let mut world = World::with_ipmi();
-    order(&mut world, ProvisionVerb::Deploy(Box::new(spec)));
+    order(&mut world, Action::Deploy(spec.into()));
     world.settle();
     world
 }
@@ -47,13 +47,13 @@ fn rebuild_from_another_tree_keeps_only_a_kernel_that_was_named() {
         (from_tree("http://own/vmlinuz"), "http://own/vmlinuz"),
     ] {
         let world = installed(first);
-        let image =
-            ImageRequest { source: "http://mirror/10/".to_owned(), ..ImageRequest::default() };
-        let request = SourceRequest { image: Some(image), ..SourceRequest::default() };
+        let image = ImageInput { source: "http://mirror/10/".to_owned(), ..ImageInput::default() };
+        let source = Some(Source::Image { image, kernel: None });
+        let request = DeploymentInput { source, ..DeploymentInput::default() };
         let completed =
-            Terms::default().complete(world.node().deployment.as_ref().unwrap(), request);
-        assert_eq!((completed.kernel.as_str(), completed.ramdisk.as_str()), (kernel, ""));
-        assert_eq!(completed.kernel_arguments, "quiet");
+            Reset::default().complete(world.node().deployment.as_ref().unwrap(), request);
+        assert_eq!((completed.kernel().unwrap_or_default(), &completed.ramdisk), (kernel, &None));
+        assert_eq!(completed.kernel_arguments.unwrap().as_str(), "quiet");
     }
 }
 

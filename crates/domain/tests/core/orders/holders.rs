@@ -1,12 +1,12 @@
 //! One node holds each machine.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
 use bessemer_domain::model::node::{
     FieldChange, NodeSpec, PowerState, ProvisionState, SystemIdentity,
 };
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::{CommandBody, State};
 use serde_json::json;
@@ -31,20 +31,27 @@ fn create(world: &mut World, number: u128, address: &str) {
     };
     world.subject = id(number);
     let spec = Box::new(spec);
-    world.expect(CommandBody::CreateNode { node: id(number), name: None, spec, ports: Vec::new() });
+    world.expect(CommandBody::CreateNode {
+        node: id(number),
+        name: None,
+        spec,
+        ports: Vec::new(),
+        has_system: false,
+        has_automatic_lessee: false,
+    });
 }
 
 fn provide(world: &mut World, number: u128, identity: SystemIdentity) {
     world.subject = id(number);
-    order(world, ProvisionVerb::Manage);
+    order(world, Action::Manage);
     observe(world, Observation::BmcIdentity(identity));
     world.settle();
-    order(world, ProvisionVerb::Provide);
+    order(world, Action::Provide);
 }
 
 fn deploy(world: &mut World, number: u128) -> ProvisionState {
     world.subject = id(number);
-    order(world, ProvisionVerb::Deploy(Box::new(image("os"))));
+    order(world, Action::Deploy(image("os").into()));
     world.settle();
     world.node().provision.state
 }
@@ -110,14 +117,14 @@ fn adoption_takes_a_free_machine_but_not_a_deployed_one() {
             deploy(&mut world, 2);
         }
         world.subject = id(1);
-        order(&mut world, ProvisionVerb::Manage);
-        order(&mut world, ProvisionVerb::Adopt(Box::new(image("os"))));
+        order(&mut world, Action::Manage);
+        order(&mut world, Action::Adopt(image("os").into()));
         assert_eq!(holders(&world), expected);
         world.settle();
         assert_eq!(world.state.failure_reason(id(1)), is_deployed.then_some("BMC_SHARED"));
         if is_deployed {
             world.subject = id(2);
-            order(&mut world, ProvisionVerb::Undeploy);
+            order(&mut world, Action::Undeploy);
             world.settle();
             assert_eq!(holders(&world), expected, "a refused adoption takes nothing");
         }

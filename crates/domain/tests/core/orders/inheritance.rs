@@ -1,13 +1,14 @@
 //! A rebuild inherits from the last intact deployment.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::RestorationId;
 use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, FieldChange, PowerTarget, Step};
+use bessemer_domain::model::order::Action;
 use uuid::Uuid;
 
 use super::{active, fail_at, hinted, image, order, raid_step, rebuild, with_ephemeral};
 use crate::world::{World, ramdisk};
+use bessemer_domain::model::order::DeployOrder;
 
 fn with_user_data(data: &str, spec: DeploymentSpec) -> DeploymentSpec {
     let drive = ConfigDrive { user_data: Some(data.to_owned()), ..ConfigDrive::default() };
@@ -36,7 +37,7 @@ fn rebuild_passes_over_an_aborted_or_failed_request() {
     let mut world = active(original());
     rebuild(&mut world, wrong());
     world.begin(Step::Deploy);
-    order(&mut world, ProvisionVerb::Abort);
+    order(&mut world, Action::Abort);
     assert_inherits_original(&mut world);
 
     let mut world = active(original());
@@ -72,8 +73,8 @@ fn aborted_move_to_another_disk_is_not_repeated() {
     let mut world = active(original());
     rebuild(&mut world, wrong());
     world.begin(Step::Deploy);
-    order(&mut world, ProvisionVerb::Abort);
-    let refusal = world.verb(ProvisionVerb::Rebuild(None)).unwrap_err().to_string();
+    order(&mut world, Action::Abort);
+    let refusal = world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap_err().to_string();
     assert!(refusal.contains("aborted rebuild with other root device hints"), "{refusal}");
 }
 
@@ -84,7 +85,12 @@ fn only_a_request_that_names_the_step_deletes_volumes() {
         [(None, 0), (Some(image("new")), 0), (Some(with_step(image("new"))), 1)]
     {
         let mut world = active(with_step(image("old")));
-        order(&mut world, ProvisionVerb::Rebuild(request.map(Box::new)));
+        order(
+            &mut world,
+            Action::Rebuild(
+                request.map_or_else(bessemer_domain::model::order::DeployOrder::repeat, Into::into),
+            ),
+        );
         assert_eq!(spec(&world).deploy_steps.len(), expected);
     }
 }
@@ -116,7 +122,7 @@ fn restore_and_release(world: &mut World) {
 fn deployment_that_ran_during_a_backup_may_have_made_its_volumes() {
     let mut world = World::available();
     let spec_with_step = DeploymentSpec { deploy_steps: vec![raid_step(true)], ..image("os") };
-    order(&mut world, ProvisionVerb::Deploy(Box::new(spec_with_step)));
+    order(&mut world, Action::Deploy(spec_with_step.into()));
     restore_and_release(&mut world);
     rebuild(&mut world, image("new"));
     assert_eq!(spec(&world).deploy_steps, []);

@@ -8,6 +8,10 @@ use bessemer_domain::queries::warnings::of_installer_disk;
 
 use super::*;
 use crate::world::anaconda;
+use crate::world::with;
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::Order;
+use bessemer_domain::model::order::Part;
 
 const SYSTEM: &str = "disk/by-id/wwn-0x5000c500a0000001";
 const DATA: &str = "disk/by-id/*[-_]DATA?2";
@@ -34,7 +38,7 @@ fn with_hint(hint: &str) -> DeploymentSpec {
 /// A deployment to a machine whose last survey has found these blank disks.
 fn deploying(disks: &[Disk], spec: DeploymentSpec) -> World {
     let mut world = World::with_ipmi();
-    order(&mut world, ProvisionVerb::Deploy(Box::new(spec)));
+    order(&mut world, Action::Deploy(spec.into()));
     world.begin(Step::PrepareKickstart);
     survey(&mut world, disks);
     world
@@ -145,8 +149,8 @@ fn template_chooses_the_disks_only_without_hints() {
 fn adopted_system_with_unknown_disks_needs_a_hint() {
     for (hint, expected) in [("", "AMBIGUOUS_ROOT_DEVICE"), ("name=/dev/sda", "sda")] {
         let mut world = World::with_ipmi();
-        order(&mut world, ProvisionVerb::Manage);
-        order(&mut world, ProvisionVerb::Adopt(Box::new(image("old"))));
+        order(&mut world, Action::Manage);
+        order(&mut world, Action::Adopt(image("old").into()));
         world.settle();
         rebuild(&mut world, with_hint(hint));
         assert_eq!(outcome(&world), expected);
@@ -161,11 +165,9 @@ fn rebuild_keeps_its_disk_and_trusts_no_old_survey_of_the_others() {
 
     // The survey shows the smaller disk as blank, but a system has run since.
     let mut world = installed("size=900");
-    let verb = ProvisionVerb::Rebuild(Some(Box::new(with_hint(""))));
-    let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-    let mut terms = bessemer_domain::model::order::Terms::default();
-    terms.reset.insert(bessemer_domain::model::order::Part::RootDisk);
-    world.expect(body.with_terms(terms));
+    let verb = Action::Rebuild(with_hint("").into());
+    let body = CommandBody::from(Order::new(world.subject, verb));
+    world.expect(with(body, |it| it.reset = [Part::RootDisk].into()));
     assert_eq!(outcome(&world), DATA);
 }
 
@@ -199,14 +201,13 @@ fn usb_disk_is_named_by_its_position() {
 #[test]
 fn disk_is_chosen_after_the_cleaning_of_the_same_order() {
     let mut world = World::with_ipmi();
-    order(&mut world, ProvisionVerb::Manage);
+    order(&mut world, Action::Manage);
     world.update(FieldChange::AutomatedClean(Some(true))).unwrap();
     let spec = Box::new(with_hint("size=900"));
-    world.expect(CommandBody::ProvideAndDeploy {
-        node: world.subject,
-        expected_version: None,
-        spec,
-    });
+    world.expect(CommandBody::from(Order::new(
+        world.subject,
+        Action::ProvideAndDeploy((*spec).into()),
+    )));
     world.begin(Step::PrepareKickstart);
     assert_eq!(target(&world).unwrap().disk, None);
     while world.node().pending_deployment().is_some() {

@@ -22,9 +22,9 @@ fn listed(disks: &[&Disk]) -> Vec<ListedMedium> {
 /// Adopts a machine whose BMC lists these drives, and boots the agent of a rebuild.
 fn rebuilding(drives: &[&Disk], request: DeploymentSpec) -> World {
     let mut world = World::new();
-    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(Action::Manage).unwrap();
     world.settle();
-    order(&mut world, ProvisionVerb::Adopt(Box::new(image("old"))));
+    order(&mut world, Action::Adopt(image("old").into()));
     world.begin(Step::VerifyPower);
     if !drives.is_empty() {
         let survey = Survey { source: Source::Bmc, listed: listed(drives), ..Survey::default() };
@@ -88,9 +88,9 @@ fn rebuild_to_another_disk_remembers_the_one_that_it_leaves() {
 fn deployment_after_an_undeployment_without_cleaning_leaves_the_old_disk_too() {
     let mut world = scenario();
     world.update(bessemer_domain::model::node::FieldChange::AutomatedClean(Some(false))).unwrap();
-    order(&mut world, ProvisionVerb::Undeploy);
+    order(&mut world, Action::Undeploy);
     world.settle();
-    order(&mut world, ProvisionVerb::Deploy(Box::new(hinted("THIRD", image("new")))));
+    order(&mut world, Action::Deploy(hinted("THIRD", image("new")).into()));
     world.begin(Step::Deploy);
     observe(&mut world, Observation::RootDisk(disk("THIRD", 8)));
     world.begin(Step::WriteImage);

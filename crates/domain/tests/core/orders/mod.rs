@@ -17,7 +17,6 @@ mod systems;
 mod volumes;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{
     DeploymentSpec, Ephemeral, ImageInput, ImageSpec, PartitionLayout, PowerTarget, ProvisionState,
@@ -25,15 +24,17 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::operation::Ending;
+use bessemer_domain::model::order::Action;
 use serde_json::json;
 
 use crate::node_record::observe;
 use crate::standby::fail;
 use crate::world::{World, deployment, requested};
+use bessemer_domain::model::order::Order;
 
 fn active(spec: DeploymentSpec) -> World {
     let mut world = World::available();
-    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    world.verb(Action::Deploy(spec.into())).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     world
@@ -41,7 +42,7 @@ fn active(spec: DeploymentSpec) -> World {
 
 fn image(name: &str) -> DeploymentSpec {
     let source = format!("http://images/{name}");
-    let input = ImageInput { source: &source, checksum: &"ab".repeat(32), ..Default::default() };
+    let input = ImageInput { source: &*source, checksum: &"ab".repeat(32), ..Default::default() };
     DeploymentSpec { image: Some(ImageSpec::try_new(&input).unwrap()), ..deployment() }
 }
 
@@ -67,23 +68,17 @@ fn last_command(world: &World) -> CommandId {
 }
 
 /// Returns the id of the operation.
-fn order(world: &mut World, verb: ProvisionVerb) -> CommandId {
+fn order(world: &mut World, verb: Action) -> CommandId {
     world.verb(verb).unwrap();
     last_command(world)
 }
 
 fn rebuild(world: &mut World, spec: DeploymentSpec) -> CommandId {
-    order(world, ProvisionVerb::Rebuild(Some(Box::new(spec))))
+    order(world, Action::Rebuild(spec.into()))
 }
 
 fn power(world: &mut World, target: PowerTarget) -> CommandId {
-    world.expect(CommandBody::SetPower {
-        node: world.subject,
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: None,
-    });
+    world.expect(CommandBody::from(Order::new(world.subject, Action::power(target))));
     last_command(world)
 }
 
@@ -113,12 +108,12 @@ pub(crate) fn scenario() -> World {
     interrupt(&mut world);
     fail(&mut world);
     world.settle();
-    order(&mut world, ProvisionVerb::Abort);
+    order(&mut world, Action::Abort);
     world.settle();
     power(&mut world, PowerTarget::Reboot);
     power(&mut world, PowerTarget::Off);
     world.settle();
-    previewed::order(&mut world, ProvisionVerb::Undeploy);
+    previewed::order(&mut world, Action::Undeploy);
     world.settle();
     holders::move_board(&mut world);
     world

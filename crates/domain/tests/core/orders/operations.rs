@@ -1,8 +1,8 @@
 //! Each order has its own result.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{PowerState, PowerTarget, Step};
 use bessemer_domain::model::operation::Ending;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, State};
 
 use super::{active, ending, fail_at, image, order, power, rebuild};
@@ -46,7 +46,7 @@ fn power_request_is_superseded_unless_the_later_one_does_its_work() {
 #[test]
 fn abort_and_undeploy_end_the_operation_that_they_interrupt() {
     for (verb, expected) in
-        [(ProvisionVerb::Abort, Ending::Aborted), (ProvisionVerb::Undeploy, Ending::Superseded)]
+        [(Action::Abort, Ending::Aborted), (Action::Undeploy, Ending::Superseded)]
     {
         let mut world = active(image("old"));
         let running = rebuild(&mut world, image("new"));
@@ -60,7 +60,7 @@ fn abort_and_undeploy_end_the_operation_that_they_interrupt() {
 #[test]
 fn undeploy_runs_until_its_cleaning_has_ended() {
     let mut world = active(image("old"));
-    let id = order(&mut world, ProvisionVerb::Undeploy);
+    let id = order(&mut world, Action::Undeploy);
     fail_at(&mut world, Step::PrepareCleaning);
     assert_eq!(ending(&world, id), Some(Ending::Failed));
 }
@@ -86,7 +86,7 @@ fn abort_ends_with_its_power_off() {
         let mut world = active(image("old"));
         rebuild(&mut world, image("new"));
         world.begin(Step::WriteImage);
-        let id = order(&mut world, ProvisionVerb::Abort);
+        let id = order(&mut world, Action::Abort);
         rebuild(&mut world, image("newer"));
         assert_eq!(ending(&world, id), None);
         world.expect(CommandBody::ReportPower {

@@ -1,38 +1,39 @@
 //! An order is held to the steps of its preview, with their arguments, until its last write.
 
-use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{
-    DeploymentSpec, FieldChange, ImageInput, ImageSpec, ProvisionState, Step, Verb,
+    DeploymentSpec, FieldChange, ImageInput, ImageSpec, ProvisionState, Step,
 };
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::rollout::RolloutSpec;
 use bessemer_domain::queries::preview::{bind, preview, preview_turn};
 use bessemer_domain::{Command, CommandBody};
 use serde_json::json;
-use uuid::Uuid;
 
 use super::{active, image, raid_step};
 use crate::rollouts;
+use crate::world::only_if;
+use crate::world::with;
 use crate::world::{Outcome, World, custom_agent, requested};
+use bessemer_domain::model::order::Order;
+use bessemer_domain::model::order::PreviewCondition;
+use bessemer_domain::model::rollout::RolloutWork;
 
-fn trial(world: &World, verb: ProvisionVerb) -> Command {
-    let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
-    Command::new(CommandId::new(Uuid::nil()), "", world.state.now(), body)
+fn trial(world: &World, verb: Action) -> Command {
+    let body = CommandBody::from(Order::new(world.subject, verb));
+    world.command(None, body).unwrap()
 }
 
-fn facts(world: &World, verb: ProvisionVerb) -> String {
+fn facts(world: &World, verb: Action) -> String {
     preview(&world.state, &trial(world, verb)).unwrap().facts
 }
 
-fn send(world: &mut World, verb: ProvisionVerb, facts: &str) -> Outcome {
+fn send(world: &mut World, verb: Action, facts: &str) -> Outcome {
     let command = trial(world, verb);
-    let mut terms = Terms::default();
-    bind(&world.state, &command, facts, &mut terms);
-    world.send(command.body.with_terms(terms))
+    let preview = Some(bind(&world.state, &command, facts));
+    world.send(only_if(command.body, |it| it.preview = preview))
 }
 
-pub(super) fn order(world: &mut World, verb: ProvisionVerb) {
+pub(super) fn order(world: &mut World, verb: Action) {
     let facts = facts(world, verb.clone());
     send(world, verb, &facts).unwrap();
 }
@@ -44,7 +45,7 @@ fn set_cleaning(world: &mut World, is_on: bool) {
 #[test]
 fn facts_cover_the_arguments_of_steps_but_no_secret() {
     let mut world = active(image("old"));
-    let service = |step| ProvisionVerb::Service(vec![step]);
+    let service = |step| Action::Service(vec![step]);
     let shown = facts(&world, service(raid_step(false)));
     let refusal = send(&mut world, service(raid_step(true)), &shown).unwrap_err().to_string();
     assert!(refusal.contains("in: image or steps"), "{refusal}");
@@ -65,17 +66,17 @@ fn local_file_may_be_read_in_time_only_for_the_order() {
             ImageSpec::try_new(&ImageInput { source, checksum, ..Default::default() }).unwrap()
         };
         let deployment = DeploymentSpec { image: Some(spec("")), ..image("new") };
-        let mut command = trial(&world, ProvisionVerb::Rebuild(Some(Box::new(deployment))));
-        let mut terms = Terms::default();
-        terms.content.checksum = spec(&digit.repeat(64)).checksum;
-        command.body = command.body.with_terms(terms);
+        let mut command = trial(&world, Action::Rebuild(deployment.into()));
+        command.body =
+            with(command.body, |it| it.content.checksum = spec(&digit.repeat(64)).checksum);
         command
     };
     let refusal = |previewed: &str, source: &str, ordered: &str| {
         let facts = preview(&world.state, &rebuild("file:///a", previewed)).unwrap().facts;
-        let mut terms = Terms::default();
-        bind(&world.state, &rebuild(source, ordered), &facts, &mut terms);
-        terms.preview_refusal.map(|it| it.reason)
+        match bind(&world.state, &rebuild(source, ordered), &facts) {
+            PreviewCondition::Refused(refusal) => Some(refusal.to_string()),
+            PreviewCondition::Confirmed(_) => None,
+        }
     };
     assert_eq!(refusal("", "file:///a", "1"), None);
     assert!(refusal("", "file:///b", "1").unwrap().ends_with("preview it again"));
@@ -88,7 +89,7 @@ fn undeploy_stops_if_its_cleaning_changes_before_or_during_its_step() {
     for (was_on, has_started) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut world = active(image("old"));
         set_cleaning(&mut world, was_on);
-        order(&mut world, ProvisionVerb::Undeploy);
+        order(&mut world, Action::Undeploy);
         if has_started {
             world.begin(Step::TearDown);
         }
@@ -103,7 +104,7 @@ fn undeploy_stops_if_its_cleaning_changes_before_or_during_its_step() {
 fn order_stops_before_it_writes_if_a_disk_has_lost_its_protection() {
     let mut world = active(image("old"));
     world.set_property("skip_block_devices", json!([{"vendor": "theirs"}]));
-    order(&mut world, ProvisionVerb::Undeploy);
+    order(&mut world, Action::Undeploy);
     world.begin(Step::PrepareCleaning);
     world.set_property("skip_block_devices", json!([]));
     world.settle();
@@ -113,7 +114,7 @@ fn order_stops_before_it_writes_if_a_disk_has_lost_its_protection() {
 #[test]
 fn order_runs_in_a_world_that_changes_in_other_ways() {
     let mut world = active(image("old"));
-    order(&mut world, ProvisionVerb::Undeploy);
+    order(&mut world, Action::Undeploy);
     world.set_property("rack", json!(7));
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Available);
@@ -123,9 +124,9 @@ fn order_runs_in_a_world_that_changes_in_other_ways() {
 fn preview_of_a_turn_has_the_steps_that_the_rollout_runs() {
     let mut world = active(DeploymentSpec { image: image("old").image, ..custom_agent() });
     let spec =
-        RolloutSpec { verb: Verb::Rebuild, deployment: image("new"), ..rollouts::spec(1, 1, 0) };
+        RolloutSpec { work: RolloutWork::Rebuild(image("new").into()), ..rollouts::spec(1, 1, 0) };
     let node = world.subject;
-    let shown = preview_turn(&world.state, &spec, &Terms::default(), node).unwrap();
+    let shown = preview_turn(&world.state, &spec, &Default::default(), node).unwrap();
     rollouts::create(&mut world, 1, &spec, &[node]).unwrap();
     let steps = &world.node().plan.as_ref().unwrap().steps;
     assert_eq!(shown.plans[0].steps, *steps);
@@ -137,7 +138,7 @@ fn facts_cover_the_partitions() {
     let world = active(image("old"));
     let with_ephemeral = |preserve| {
         let spec = super::with_ephemeral(preserve, image("new"));
-        facts(&world, ProvisionVerb::Rebuild(Some(Box::new(spec))))
+        facts(&world, Action::Rebuild(spec.into()))
     };
     assert_ne!(with_ephemeral(true), with_ephemeral(false));
 }

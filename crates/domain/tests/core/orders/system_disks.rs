@@ -25,7 +25,7 @@ fn write(world: &mut World, serial: &str) {
 }
 
 fn deploy(world: &mut World) {
-    order(world, ProvisionVerb::Deploy(Box::new(image("old"))));
+    order(world, Action::Deploy(image("old").into()));
     write(world, "SYSTEM");
     world.settle();
 }
@@ -56,7 +56,7 @@ fn without_disk() -> World {
 
 pub(crate) fn scenario() -> World {
     let mut world = without_disk();
-    world.verb(ProvisionVerb::Abort).unwrap_err();
+    world.verb(Action::Abort).unwrap_err();
     rebuild(&mut world, image("new"));
     let volume = RootVolume::new(ListedMedium::new("RAID", disk("NEW"), MediumKind::Volume));
     observe(&mut world, Observation::RootVolume(Some(Box::new(volume))));
@@ -69,11 +69,11 @@ pub(crate) fn scenario() -> World {
 fn abort_is_refused_while_the_disk_is_gone() {
     let mut world = without_disk();
     assert!(!world.state.can_revert(world.node()));
-    let refusal = world.verb(ProvisionVerb::Abort).unwrap_err().to_string();
+    let refusal = world.verb(Action::Abort).unwrap_err().to_string();
     assert!(refusal.contains("no system to return to: it is gone"), "{refusal}");
 
     observe(&mut world, Observation::Warning(Topic::SystemDisk, None));
-    order(&mut world, ProvisionVerb::Abort);
+    order(&mut world, Action::Abort);
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
 }
@@ -81,7 +81,7 @@ fn abort_is_refused_while_the_disk_is_gone() {
 #[test]
 fn system_on_a_reconnected_disk_can_be_adopted() {
     let mut world = without_disk();
-    order(&mut world, ProvisionVerb::Adopt(Box::new(image("old"))));
+    order(&mut world, Action::Adopt(image("old").into()));
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     assert!(world.state.system(world.node()).unwrap().is_adopted);
@@ -111,7 +111,7 @@ fn installer_gets_the_root_volume_by_its_wwn() {
 fn python_agent_takes_a_replacement_only_in_the_same_bay() {
     let own = Disk { by_path: "bay-1".to_owned(), ..disk("SYSTEM") };
     let mut world = World::available();
-    order(&mut world, ProvisionVerb::Deploy(Box::new(image("old"))));
+    order(&mut world, Action::Deploy(image("old").into()));
     observe(&mut world, Observation::RootDisk(own.clone()));
     world.settle();
     let mut survey = Survey { source: Source::PythonAgent, ..Survey::default() };
@@ -142,7 +142,7 @@ fn disk_is_remembered_until_an_erasure() {
     for (enabled, expected) in [(false, Some(disk("SYSTEM"))), (true, None)] {
         let mut world = deployed();
         world.expect(CommandBody::SetAutomatedClean { enabled });
-        order(&mut world, ProvisionVerb::Undeploy);
+        order(&mut world, Action::Undeploy);
         world.settle();
         assert_eq!(system_disk(&world), expected);
     }

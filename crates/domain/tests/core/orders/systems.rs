@@ -1,10 +1,10 @@
 //! Orders are decided by the system on the machine, and not by the provision state.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
     BootChangeCause, BootMode, DeploymentSpec, MachineFact, ProvisionState, Step,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::progress::Checkpoint;
 
 use super::{active, fail_at, image, interrupt, order, raid_step, rebuild};
@@ -32,7 +32,7 @@ fn deploy_refuses_the_system_of_a_failed_rebuild() {
     let mut world = active(image("old"));
     rebuild(&mut world, image("typo"));
     fail_at(&mut world, Step::PrepareImage);
-    let refusal = world.verb(ProvisionVerb::Deploy(Box::new(image("new")))).unwrap_err();
+    let refusal = world.verb(Action::Deploy(image("new").into())).unwrap_err();
     assert!(refusal.to_string().contains("abort"), "{refusal}");
     assert_eq!(source(&world), Some("http://images/old"));
 }
@@ -40,11 +40,11 @@ fn deploy_refuses_the_system_of_a_failed_rebuild() {
 #[test]
 fn failed_adoption_is_a_system_also_after_manage() {
     let mut world = World::available();
-    order(&mut world, ProvisionVerb::Manage);
-    order(&mut world, ProvisionVerb::Adopt(Box::new(image("theirs"))));
+    order(&mut world, Action::Manage);
+    order(&mut world, Action::Adopt(image("theirs").into()));
     fail_at(&mut world, Step::VerifyPower);
     assert_eq!(source(&world), Some("http://images/theirs"));
-    order(&mut world, ProvisionVerb::Manage);
+    order(&mut world, Action::Manage);
     assert!(world.state.system(world.node()).unwrap().is_adopted);
 }
 
@@ -52,14 +52,14 @@ fn failed_adoption_is_a_system_also_after_manage() {
 fn way_back_from_a_service_resets_only_an_interrupted_system() {
     for is_interrupted in [false, true] {
         let mut world = active(image("old"));
-        order(&mut world, ProvisionVerb::Service(vec![requested("burn_in", 50)]));
+        order(&mut world, Action::Service(vec![requested("burn_in", 50)]));
         world.begin(Step::PrepareService);
         if is_interrupted {
             interrupt(&mut world);
         }
         fail(&mut world);
         world.settle();
-        order(&mut world, ProvisionVerb::Abort);
+        order(&mut world, Action::Abort);
         let steps = &world.node().plan.as_ref().unwrap().steps;
         let stops = steps.iter().any(|it| it.step == Step::TearDownRescue);
         assert_eq!(stops, is_interrupted, "{steps:?}");
@@ -80,7 +80,7 @@ fn revert_restores_the_boot_mode_that_the_rebuild_has_changed() {
     world.expect(CommandBody::RecordMachine { node: world.subject, epoch, facts });
     fail(&mut world);
     world.settle();
-    order(&mut world, ProvisionVerb::Abort);
+    order(&mut world, Action::Abort);
     let settings = world.state.boot_settings_to_restore(world.subject).unwrap();
     assert_eq!(settings.mode, Some(BootMode::Bios));
 }

@@ -22,7 +22,7 @@ pub(super) fn survey(world: &mut World, serials: &[&str], is_outdated: bool) {
 /// A rebuild of a system on the disk `SYSTEM`, while its RAID step runs.
 fn in_raid_step(priority: u32, request: DeploymentSpec) -> World {
     let mut world = World::available();
-    order(&mut world, ProvisionVerb::Deploy(Box::new(image("old"))));
+    order(&mut world, Action::Deploy(image("old").into()));
     world.begin(Step::WriteImage);
     survey(&mut world, &["SYSTEM", "DATA"], false);
     observe(&mut world, Observation::RootDisk(disk("SYSTEM")));

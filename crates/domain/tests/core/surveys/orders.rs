@@ -68,7 +68,7 @@ fn unchanged_survey_adds_no_event() {
 fn rebuild_that_leaves_its_disk_still_knows_the_replaced_system() {
     let mut world = active();
     let spec = DeploymentSpec { root_device: Hints::new(), ..deployment() };
-    world.expect(rebuild(spec, |terms| terms.reset = [Part::RootDisk].into()));
+    world.expect(rebuild(spec, |it| it.reset = [Part::RootDisk].into()));
     let work = disks::work(&world.state, world.node());
     let now = survey([data("sda", 8, "DATA"), system("sdb", 8, "ROOT")]);
     assert_eq!(outcome(plan(&now, &DiskRules::default(), &work)), "kept, written");

@@ -159,6 +159,7 @@ pub(super) fn order(
     order.reset.extend(fields.reset_root_disk.then(|| "root-disk".to_owned()));
     order.command_id.clone_from(&fields.command_id);
     order.unallocated = fields.needs_unallocated;
+    order.kexec = fields.kexec;
     Ok(Some(order))
 }
 

@@ -28,6 +28,7 @@ pub(in crate::dashboard) struct Fields {
     pub(super) retry: bool,
     pub(super) ssh_key: String,
     pub(super) wait_for_boot: bool,
+    pub(super) kexec: bool,
     pub(super) reason: String,
     pub(super) image: String,
     pub(super) checksum: String,
@@ -136,6 +137,10 @@ pub(super) async fn fields(
                 }
             }
             label { input type="checkbox" name="wait_for_boot" value="true" checked[values.wait_for_boot]; " Fail unless the system reports in within 30 minutes" }
+            label {
+                input type="checkbox" name="kexec" value="true" checked[values.kexec];
+                " Start the system by kexec, without a firmware boot (needs cloud-init and a config drive)"
+            }
         },
         Action::Provision(Verb::Clean) => html! {
             fieldset {

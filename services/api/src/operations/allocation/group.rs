@@ -31,9 +31,8 @@ impl Api {
             let candidates = candidates.collect::<Result<_, _>>()?;
             let new_id = || AllocationId::new(Uuid::now_v7());
             let mut group = allocation::group_from_proto(&request, candidates, new_id)?;
-            let terms = bind_to_project(project, state, &mut group.spec.owner, None)?;
-            let body = CommandBody::AllocateNodes { request: Box::new(group) };
-            Ok(body.with_terms(terms))
+            bind_to_project(project, state, &mut group.spec.owner, None)?;
+            Ok(CommandBody::AllocateNodes { request: Box::new(group) })
         };
         let first = self.submit_once(caller, body).await?.and_then(|it| it.uuid());
         let first = AllocationId::new(first.unwrap_or_default());

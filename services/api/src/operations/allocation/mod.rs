@@ -4,7 +4,6 @@ mod group;
 
 use bessemer_domain::model::allocation::{Allocation, CANDIDATE_NODES_MAX};
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
-use bessemer_domain::model::order::Terms;
 use bessemer_domain::{Cause, CommandBody, Invalid, RequestError, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::allocation;
@@ -115,9 +114,9 @@ impl Api {
             let mut spec = Box::new(allocation::spec_from_proto(request, candidates)?);
             let node = Some(request.node.as_str()).filter(|node| !node.is_empty());
             let node = node.map(id).transpose()?;
-            let terms = bind_to_project(project, state, &mut spec.owner, node)?;
+            bind_to_project(project, state, &mut spec.owner, node)?;
             let body = CommandBody::CreateAllocation { allocation: new, spec, node };
-            Ok::<_, RequestError>(body.with_terms(terms))
+            Ok::<_, RequestError>(body)
         });
         let accepted = self.submit(caller, body.await??).await?;
         // A retry returns the allocation that the first attempt created.
@@ -218,14 +217,12 @@ fn bind_to_project(
     state: &State,
     owner: &mut String,
     backfill: Option<NodeId>,
-) -> Result<Terms, RequestError> {
-    let mut terms = Terms::default();
+) -> Result<(), RequestError> {
     if let Some(project) = project {
         check_for_project(project, state, owner, backfill)?;
         project.clone_into(owner);
-        terms.own_nodes_only = true;
     }
-    Ok(terms)
+    Ok(())
 }
 
 fn check_for_project(

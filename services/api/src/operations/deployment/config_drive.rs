@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use bessemer_domain::model::node::{CONFIG_DRIVE_BYTES_MAX, DeploymentSpec, JsonMap, Node};
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::order::{DeployOrder, DeploymentInput};
 use bessemer_domain::queries::warnings::{of_network, of_network_cards, of_network_format};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
@@ -15,8 +15,36 @@ use prost_types::value::Kind;
 
 const KEYS: &str = "public_keys";
 
+/// Parses a deployment whose config drive its caller has written.
+pub(crate) async fn parse_deployment(
+    mut spec: v1::DeploymentSpec,
+) -> Result<DeploymentInput, Invalid> {
+    if let Some(drive) = &mut spec.config_drive {
+        check(drive).await.map_err(|invalid| invalid.under("deployment.config_drive"))?;
+    }
+    deployment::input_from_proto(&spec)
+}
+
+/// Gives the order its warning about the first boot on `nodes`. With `may_refuse`, a drive that is
+/// certainly useless is refused instead.
+pub(crate) async fn check_first_boot(
+    state: &State,
+    order: &mut DeployOrder,
+    nodes: &[&Node],
+    may_refuse: bool,
+) -> Result<(), Invalid> {
+    let found = findings(state, order, nodes).await;
+    if may_refuse && let Some((field, finding)) = found.iter().find(|(_, it)| it.is_certain) {
+        let reason = format!("is of no use: {}", finding.message);
+        return Err(Invalid::new(field, "", reason).under("deployment.config_drive"));
+    }
+    let warnings = found.into_iter().map(|(_, finding)| finding.message);
+    order.first_boot_warning = warnings.reduce(|first, second| format!("{first}. Also, {second}"));
+    Ok(())
+}
+
 /// Refuses what cloud-init would ignore, and normalizes what editors and browsers have changed.
-pub(super) async fn check(drive: &mut v1::ConfigDrive) -> Result<(), Invalid> {
+async fn check(drive: &mut v1::ConfigDrive) -> Result<(), Invalid> {
     if let Some(keys) = drive.meta_data.as_mut().and_then(|it| it.fields.get_mut(KEYS)) {
         check_keys(keys)?;
     }
@@ -33,14 +61,13 @@ pub(super) async fn check(drive: &mut v1::ConfigDrive) -> Result<(), Invalid> {
 }
 
 /// The parts of a deployment's config drive that will have no effect on `nodes`, with their fields.
-pub(super) async fn findings(
+async fn findings(
     state: &State,
-    spec: &DeploymentSpec,
+    DeployOrder { spec, options, .. }: &DeployOrder,
     nodes: &[&Node],
-    terms: &Terms,
 ) -> Vec<(&'static str, Finding)> {
     let mut found = Vec::from_iter(of_user_data(spec).await.map(|it| ("user_data", it)));
-    if !terms.node_network_data {
+    if !options.node_network_data {
         let certain = of_network_format(spec).or_else(|| of_network_cards(state, spec, nodes));
         let message =
             certain.map(|it| (it, true)).or_else(|| Some((of_network(spec, nodes)?, false)));

@@ -1,21 +1,17 @@
-//! The way from a requested deployment to a command, for every verb and every front end.
+//! What a member adds to the core's `resolve` for a requested deployment, for every verb and every
+//! front end.
 //!
-//! | stage | module | applies to |
-//! |---|---|---|
-//! | complete the source from the previous deployment | [`rebuild`] | a node's rebuild |
-//! | resolve names and containers, and check | [`pipeline`] | all |
-//! | inherit the rest | [`rebuild`] | rebuilds |
-//! | bind to the content | [`pipeline`] | orders and rollouts |
-//! | find what would fail | [`preflight`] | all but adoptions |
-//! | seal the config drive | [`sealing`] | all, if the site asks for it |
+//! | module | job |
+//! |---|---|
+//! | [`facts`] | asks the image caches about the source, before `resolve` |
+//! | [`config_drive`] | checks user data and keys, and finds those that will have no effect |
+//! | [`kept`], `changed_source` | warn of what a rebuild repeats |
+//! | [`preflight`] | finds what would fail |
+//! | [`sealing`] | seals the config drive, if the site asks for it |
 
 mod changed_source;
 pub(crate) mod config_drive;
-mod detect;
+pub(crate) mod facts;
 pub(crate) mod kept;
-pub(crate) mod network_data;
-pub(crate) mod pipeline;
 pub(crate) mod preflight;
-pub(crate) mod rebuild;
-mod resolve;
 pub(crate) mod sealing;

@@ -17,6 +17,7 @@ use bessemer_secrets::{
 use bessemer_wire::deployment::config_drive_to_proto;
 
 use crate::operations::api::Api;
+use bessemer_domain::model::order::DeployOrder;
 
 impl Api {
     /// Whether config drives are sealed. A member without a key cannot seal them, and refuses them if
@@ -31,7 +32,7 @@ impl Api {
     pub(crate) fn check_no_sealed_text(&self, body: &mut CommandBody) -> Result<(), Invalid> {
         let mut found = Vec::new();
         change_requested(body, &mut |kind, text| found.extend(sealed_parts(kind, text)));
-        if let CommandBody::UpdateNode { node, .. } = body.order()
+        if let CommandBody::UpdateNode { node, .. } = body
             && let Some(spec) = self.ledger.look(|state| Some(Arc::clone(&state.node(*node)?.spec)))
         {
             spec.read_private(&mut |_, text| found.retain(|it| !text.contains(it)));
@@ -47,7 +48,7 @@ impl Api {
         if let Some(keys) = self.keys.as_ref().filter(|_| is_wanted) {
             seal_stored_drive(keys, body)?;
         }
-        let Some(drive) = body.deployment_mut().and_then(|it| it.config_drive.as_mut()) else {
+        let Some(drive) = body.deployment_mut().and_then(|it| it.spec.config_drive.as_mut()) else {
             return Ok(());
         };
         match &self.keys {
@@ -99,11 +100,13 @@ impl Api {
     pub(crate) fn with_open_request(&self, rollout: &Rollout) -> Rollout {
         let mut shown = rollout.clone();
         let spec = Arc::make_mut(&mut shown.spec);
-        if let Some((drive, _)) = self.opened(spec.deployment.config_drive.as_ref()) {
-            spec.deployment.config_drive = Some(drive);
-        }
         let mut open = |kind, text: &mut String| drop(open_text(self.keys.as_ref(), kind, text));
-        spec.deployment.change_private(&mut open);
+        if let Some(DeployOrder { spec, .. }) = spec.order_mut() {
+            if let Some((drive, _)) = self.opened(spec.config_drive.as_ref()) {
+                spec.config_drive = Some(drive);
+            }
+            spec.change_private(&mut open);
+        }
         spec.health_url_mut().into_iter().for_each(|url| open(Private::Url, url));
         shown
     }

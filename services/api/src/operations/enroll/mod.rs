@@ -5,9 +5,9 @@ mod existing;
 
 use std::collections::{HashMap, HashSet};
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{HardwareType, Node, ProvisionState};
+use bessemer_domain::model::order::{Action, Order};
 use bessemer_domain::model::port::{LinkKey, MacAddress, PortChange};
 use bessemer_domain::{Command, CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
@@ -196,11 +196,9 @@ impl Batch<'_> {
         if self.request.manage && state == Some(ProvisionState::Enroll) {
             let expected_version =
                 self.state.node(node).filter(|_| machine.existed).map(|node| node.version);
-            commands.push(self.apply(CommandBody::Provision {
-                node,
-                expected_version,
-                verb: ProvisionVerb::Manage,
-            })?);
+            commands.push(self.apply(CommandBody::from(
+                Order::new(node, Action::Manage).at_version(expected_version),
+            ))?);
         }
         Ok(commands)
     }

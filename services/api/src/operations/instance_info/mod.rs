@@ -7,15 +7,17 @@ pub(crate) mod values;
 use std::collections::BTreeMap;
 
 use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, ImageType, JsonMap, Node, glance_image,
+    BootcOptions, DeployInterface, DeploymentSpec, ImageType, JsonMap, Node, glance_image,
 };
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, Section, node_values};
-use bessemer_wire::mask;
+use bessemer_wire::deployment::input_from_proto;
+use bessemer_wire::{container, mask};
 use serde_json::Value;
 
 pub(crate) use self::malformed::Malformed;
 use self::values::{texts, whole};
+use bessemer_domain::model::order::DeploymentInput;
 
 /// The parts of a deployment that come from the provision request.
 #[derive(Debug, Default)]
@@ -31,8 +33,8 @@ pub(crate) struct ProvisionExtras {
 pub(crate) fn described_deployment(
     keys: Option<&KeyRing>,
     node: &Node,
-) -> Result<v1::DeploymentSpec, Malformed> {
-    described(keys, node, ProvisionExtras::default())
+) -> Result<DeploymentInput, Malformed> {
+    Ok(input_from_proto(&described(keys, node, ProvisionExtras::default())?)?)
 }
 
 /// The deployment that the node's `instance_info` describes.
@@ -112,7 +114,7 @@ pub(crate) fn described(
 pub(crate) fn has_stored_drive(
     keys: Option<&KeyRing>,
     node: &Node,
-    given: &v1::DeploymentSpec,
+    given: &DeploymentInput,
 ) -> bool {
     described_deployment(keys, node).is_ok_and(|it| it.config_drive == given.config_drive)
 }
@@ -128,7 +130,7 @@ fn readable(keys: Option<&KeyRing>, node: &Node) -> Result<JsonMap, Malformed> {
 pub(crate) fn deploy_interface(node: &Node) -> DeployInterface {
     let is_fake = node.spec.is_fake()
         && node.spec.deploy_interface.is_none()
-        && !describes_deployment(node)
+        && !node.spec.describes_deployment()
         && !node.spec.instance_info.keys().any(|key| key.starts_with("image"))
         && node
             .deployment
@@ -137,19 +139,13 @@ pub(crate) fn deploy_interface(node: &Node) -> DeployInterface {
     if is_fake { DeployInterface::Fake } else { node.spec.deploy_interface() }
 }
 
-/// Whether `instance_info` names an image, an ISO or a kernel.
-pub(crate) fn describes_deployment(node: &Node) -> bool {
-    let info = &node.spec.instance_info;
-    ["image_source", "boot_iso", "kernel"].iter().any(|key| info.contains_key(*key))
-}
-
 /// The deployment for an adoption: from `instance_info`, or else a placeholder for an external
 /// installation.
 pub(crate) fn of_adoption(
     keys: Option<&KeyRing>,
     node: &Node,
 ) -> Result<v1::DeploymentSpec, Malformed> {
-    if describes_deployment(node) {
+    if node.spec.describes_deployment() {
         return described(keys, node, ProvisionExtras::default());
     }
     // `undeploy` leaves a `noop` deployment running, and powers off any other.
@@ -180,7 +176,7 @@ pub(crate) fn of_rebuild(
     let held = node
         .deployment
         .as_ref()
-        .filter(|held| !describes_deployment(node) && !is_adopted(&held.spec));
+        .filter(|held| !node.spec.describes_deployment() && !is_adopted(&held.spec));
     if held.is_none() {
         return described(keys, node, brought).map(Some);
     }
@@ -245,8 +241,9 @@ fn bootc(
 }
 
 /// The node's options for `bootc`. [`described`] has refused malformed ones.
-pub(crate) fn bootc_options(keys: Option<&KeyRing>, node: &Node) -> Option<v1::BootcOptions> {
-    bootc(&Info(&readable(keys, node).ok()?), DeployInterface::Bootc).ok().flatten()
+pub(crate) fn bootc_options(keys: Option<&KeyRing>, node: &Node) -> Option<BootcOptions> {
+    let options = bootc(&Info(&readable(keys, node).ok()?), DeployInterface::Bootc).ok()??;
+    Some(container::options_from_proto(&options))
 }
 
 /// The `anaconda` options.
@@ -374,7 +371,7 @@ mod tests {
         };
         let mut state = State::default();
         state.evolve_subject(&created, bessemer_domain::EventHash::default());
-        described_deployment(None, state.node(id).unwrap())
+        described(None, state.node(id).unwrap(), ProvisionExtras::default())
     }
 
     #[test]

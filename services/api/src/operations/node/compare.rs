@@ -8,8 +8,9 @@ use bessemer_secrets::{Section, node_values, opened_drive};
 use bessemer_wire::{json, mask, user_data};
 
 use super::{Api, Freshness, NodeReference, Requester};
-use crate::operations::deployment::pipeline::Purpose;
+use crate::operations::deployment::config_drive::parse_deployment;
 use crate::operations::project;
+use bessemer_domain::model::order::{DeployOrder, Origin};
 
 impl Api {
     pub(crate) async fn compare_secrets(
@@ -43,7 +44,7 @@ impl Api {
         request: v1::CompareDeploymentRequest,
     ) -> Result<v1::DeploymentComparison, RequestError> {
         let policy = Policy::new(request.reinstall, request.follows_source);
-        let mut given =
+        let given =
             request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
         let state = self.state(Freshness::Latest).await?;
         let project = requester.who.project();
@@ -53,15 +54,17 @@ impl Api {
         project::check_own_deployment(project, &state, node)?;
         // The node's default may have changed since the same source was deployed.
         let running = state.system(node).filter(|it| !it.is_adopted).map(|it| it.deployment);
-        let source = given.image.as_ref().map(|it| it.source.as_str());
-        if let Some(running) = running.filter(|it| source.is_some() && it.source() == source)
-            && given.deploy_interface.is_empty()
-        {
-            running.spec.deploy_interface.as_str().clone_into(&mut given.deploy_interface);
-        }
         let own_steps: Vec<_> = given.deploy_steps.iter().map(|it| it.step.clone()).collect();
-        let mut checked =
-            self.check_request(requester, &state, Purpose::Deploy(node), given).await?;
+        let mut input = parse_deployment(given).await?;
+        if let (Some(running), Some(image), None) = (running, input.image(), input.interface)
+            && running.source() == Some(&image.source)
+        {
+            input.interface = Some(running.spec.deploy_interface);
+        }
+        let facts = self.look_up(project, &input, Some(node), Origin::Caller).await?.facts;
+        let spec = facts.check_for_node(&state, node, &input, Origin::Caller)?;
+        self.check_deployment_enabled(&spec)?;
+        let mut checked = DeployOrder { content: facts.content(), ..spec.into() };
         let mut running_digest = None;
         if let Some((image, system)) = checked.spec.image.as_ref().zip(state.system(node))
             && let Some(own) = &system.deployment.spec.image

@@ -1,7 +1,6 @@
 //! Creates a node, with the site's defaults.
 
 use bessemer_domain::model::ids::{NodeId, PortId};
-use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::site::settings;
 use bessemer_domain::queries::access::check_enrollment;
@@ -51,10 +50,10 @@ impl Api {
             name: spec::name_from_proto(&request.name)?,
             spec: Box::new(spec),
             ports: ports(&request.port_addresses)?,
+            has_system: request.has_system,
+            has_automatic_lessee: request.spec.is_some_and(|spec| spec.automatic_lessee),
         };
-        let is_automatic = request.spec.is_some_and(|it| it.automatic_lessee);
-        let (automatic_lessee, has_system) = (is_automatic.then_some(true), request.has_system);
-        Ok((node, body.with_terms(Terms { automatic_lessee, has_system, ..Terms::default() })))
+        Ok((node, body))
     }
 
     async fn create(
@@ -94,11 +93,11 @@ impl Api {
         // A retry would find its own node on the BMC.
         if state.first_outcome(caller.command_id, caller.fingerprint).is_none()
             && let CommandBody::CreateNode { spec: defaults, .. } = plain
-            && let CommandBody::CreateNode { name, spec, .. } = body.order()
+            && let CommandBody::CreateNode { name, spec, .. } = &body
         {
             check_enrollment(project, &state, (id, name.as_ref()), *defaults, spec)?;
         }
-        Ok((id, body.for_project(Some(project))))
+        Ok((id, body))
     }
 
     /// Applies the site's defaults.

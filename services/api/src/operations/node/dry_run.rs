@@ -1,9 +1,8 @@
 //! Tries a sequence of requests on a copy of the state, through the checks that they would meet.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{BootInterface, Plan, ProvisionState};
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::order::{Action, Order, Origin};
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::queries::readiness;
 use bessemer_domain::{Cause, CommandBody, ErrorKind, Invalid, Reason, RequestError, State};
@@ -13,9 +12,9 @@ use bessemer_proto::v1::preview_changes_response::Outcome;
 use bessemer_runtime::deadline;
 use bessemer_wire::port;
 
-use super::order::{self, Target};
+use super::order::Target;
 use super::{Api, Caller, Freshness, Requester};
-use crate::operations::deployment::pipeline::Purpose;
+use crate::operations::deployment::config_drive::{check_first_boot, parse_deployment};
 use crate::operations::deployment::preflight::refusal;
 use crate::operations::port::PORTS;
 use crate::operations::reference::new_id;
@@ -82,11 +81,13 @@ impl Api {
                 return self.try_order(requester, state.clone(), order).await.map(Vec::from_iter);
             }
             Request::Deployment(given) => {
-                let purpose = Purpose::Rollout { first: None, interface: Default::default() };
-                let checked = self.check_request(requester, state, purpose, given).await?;
-                let mut terms = Terms::default();
-                self.check_first_boot(&checked.spec, &[], true, &mut terms).await?;
-                return Ok(Vec::from_iter(terms.first_boot_warning));
+                let input = parse_deployment(given).await?;
+                let found =
+                    self.look_up(requester.who.project(), &input, None, Origin::Caller).await?;
+                let mut order =
+                    self.order_for_many(state, Default::default(), &input, &found.facts)?;
+                check_first_boot(state, &mut order, &[], true).await?;
+                return Ok(Vec::from_iter(order.first_boot_warning));
             }
         };
         let node = if let CommandBody::CreateNode { node, .. }
@@ -109,8 +110,8 @@ impl Api {
         mut state: State,
         order: v1::NodeOrder,
     ) -> Result<Option<String>, RequestError> {
-        let (action, terms) = order::parse(requester, &state, order)?;
-        let reference = action.header().node;
+        let request = super::order_message::parse(requester, &state, order).await?;
+        let reference = request.node.clone();
         let node = Target::find(requester, &state, &reference)?.node;
         let id = node.id;
         if node.provision.state == ProvisionState::Enroll {
@@ -120,16 +121,12 @@ impl Api {
             // This reaches `manageable` without a conductor.
             let node = node.id;
             self.try_command(&mut state, CommandBody::MakeAvailable { node })?;
-            let verb = ProvisionVerb::Manage;
-            self.try_command(
-                &mut state,
-                CommandBody::Provision { node, expected_version: None, verb },
-            )?;
+            self.try_command(&mut state, Order::new(node, Action::Manage).into())?;
         }
         let target = Target::find(requester, &state, &reference)?;
-        let body = Box::pin(self.command_for(target, action, terms, &mut Vec::new())).await?;
-        let warning = body.terms().and_then(|it| it.first_boot_warning.clone());
-        self.try_command(&mut state, body)?;
+        let (order, _) = Box::pin(self.order_for(target, request)).await?;
+        let warning = order.action.deployment().and_then(|it| it.first_boot_warning.clone());
+        self.try_command(&mut state, order.into())?;
         check_port(&state, id).map(|()| warning)
     }
 

@@ -43,7 +43,7 @@ impl Api {
         let body =
             CommandBody::HandOverNodes { nodes: ids.iter().copied().collect(), owner, lessee };
         ids.iter().try_for_each(|id| project::check_change(project, &state, *id, &body))?;
-        self.submit(caller, body.for_project(project)).await?;
+        self.submit(caller, body).await?;
 
         let after = self.ledger.state();
         let nodes = before.into_iter().map(|(node, held)| {

@@ -2,11 +2,10 @@
 
 use bessemer_domain::machine::rules::identity::{describe_change, describe_unknown};
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::node::{Likeness, PlanKind, likeness};
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::node::{Likeness, Node, PlanKind, likeness};
 use bessemer_domain::model::secret::Private;
 use bessemer_domain::queries::kexec::{Start, firmware_note};
-use bessemer_domain::queries::preview::{Preview, are_facts_of, bind, preview};
+use bessemer_domain::queries::preview::{Preview, are_facts_of, preview};
 use bessemer_domain::queries::readiness;
 use bessemer_domain::queries::warnings::of_login;
 use bessemer_domain::{Cause, CommandBody, Invalid, Reason, RequestError, State};
@@ -14,7 +13,8 @@ use bessemer_proto::v1;
 use bessemer_runtime::deadline;
 use bessemer_wire::boot_report::{lacks_cloud_init, unread_drive};
 
-use super::order::{Target, parse};
+use super::order::Target;
+use super::order_message::parse;
 use super::{Api, Caller, Freshness, Requester};
 use crate::operations::deployment::preflight::{refusal, unless_unidentified};
 use crate::operations::lookup::conductor_address;
@@ -31,16 +31,13 @@ impl Api {
     ) -> Result<v1::OrderPreview, RequestError> {
         deadline::scope(deadline::BRIEF, async {
             let state = self.state(Freshness::Latest).await?;
-            let (action, terms) = parse(requester, &state, request)?;
-            let target = Target {
-                needs_digest: true,
-                ..Target::find(requester, &state, &action.header().node)?
-            };
-            let node = target.node;
-            let mut warnings = Vec::new();
-            let body = Box::pin(self.command_for(target, action, terms, &mut warnings)).await?;
-            project::check_change(requester.who.project(), &state, node.id, &body)?;
-            let warning = body.terms().and_then(|terms| terms.first_boot_warning.clone());
+            let request = parse(requester, &state, request).await?;
+            let target =
+                Target { needs_digest: true, ..Target::find(requester, &state, &request.node)? };
+            let (order, warnings) = Box::pin(self.order_for(target, request)).await?;
+            let warning = order.action.deployment().and_then(|it| it.first_boot_warning.clone());
+            let body = CommandBody::from(order);
+            project::check_change(requester.who.project(), &state, target.node.id, &body)?;
             let mut preview = preview(&state, &self.sealed(Caller::once(String::new()), body)?)?;
             preview.notes.extend(warning.into_iter().chain(warnings));
             Box::pin(self.checked_preview(requester, &state, preview)).await
@@ -94,20 +91,6 @@ impl Api {
         }
     }
 
-    /// The order with its terms. The facts of a preview become typed values.
-    pub(super) fn with_terms(
-        &self,
-        state: &State,
-        order: CommandBody,
-        mut terms: Terms,
-    ) -> Result<CommandBody, Invalid> {
-        if let Some(facts) = terms.expected.take() {
-            let unbound = order.clone().with_terms(terms.clone());
-            bind(state, &self.sealed(Caller::once(String::new()), unbound)?, &facts, &mut terms);
-        }
-        Ok(order.with_terms(terms))
-    }
-
     /// Returns a note if the BMC cannot be asked.
     async fn confirm_machine(
         &self,
@@ -136,15 +119,18 @@ impl Api {
     }
 }
 
-/// Selects this node's facts from a comma-separated list.
-pub(super) fn own_facts(
-    Target { node, .. }: Target<'_>,
-    all: &str,
-) -> Result<String, RequestError> {
-    let own = all.split(',').map(str::trim).find(|facts| are_facts_of(facts, node.id));
-    let reason = || format!("has no preview of node {}; preview it again", node.label());
-    own.map(str::to_owned).ok_or_else(|| {
-        RequestError::from(Invalid::new("expected_facts", "", reason()))
-            .because(Cause::PreviewOutdated)
-    })
+/// This node's facts among those of the previews that a caller has seen; `None` if it has seen none.
+pub(super) fn own_facts<'a>(
+    node: &Node,
+    all: &'a [String],
+) -> Result<Option<&'a str>, RequestError> {
+    let mut listed = all.iter().flat_map(|facts| facts.split(',')).map(str::trim);
+    match listed.find(|facts| are_facts_of(facts, node.id)) {
+        None if !all.is_empty() => {
+            let reason = format!("has no preview of node {}; preview it again", node.label());
+            Err(RequestError::from(Invalid::new("expected_facts", "", reason))
+                .because(Cause::PreviewOutdated))
+        }
+        own => Ok(own),
+    }
 }

@@ -6,6 +6,7 @@ use bessemer_wire::redact;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
+use crate::operations::deployment::config_drive::parse_deployment;
 use crate::operations::project;
 use crate::operations::reference::NodeReference;
 
@@ -66,7 +67,11 @@ impl Api {
         let reference: NodeReference = request.node.parse()?;
         let state = self.state(Freshness::Latest).await?;
         let node = reference.find_for(who.project(), &state)?;
-        let verdicts = self.verdicts(requester, &state, node, request.deployment.as_ref()).await;
+        let given = match request.deployment {
+            Some(spec) => Some(parse_deployment(spec).await),
+            None => None,
+        };
+        let verdicts = self.verdicts(requester, &state, node, given).await;
         let interfaces = verdicts.into_iter().map(|(interface, verdict)| v1::InterfaceVerdict {
             interface: interface.to_owned(),
             result: verdict.is_ok(),

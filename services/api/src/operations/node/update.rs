@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{FieldChange, Node, NodeSpec};
-use bessemer_domain::model::order::Terms;
 use bessemer_domain::{CommandBody, ErrorKind, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::spec;
@@ -41,7 +40,7 @@ impl Api {
                         .clone(),
                     false => Arc::default(),
                 };
-                let changes = self.field_changes(state, node, &request, &current)?;
+                let mut changes = self.field_changes(state, node, &request, &current)?;
                 let mut expected_version = expected(request.version);
                 if project.is_some() {
                     spec::check_destination(&request, &changes, &current)?;
@@ -52,11 +51,8 @@ impl Api {
                 }
                 let changed = state.node(node).filter(|_| changes.iter().any(is_of_project));
                 before = changed.map(|it| Holdings::of(project, state, it, &changes));
-                let body = CommandBody::UpdateNode { node, expected_version, changes };
-                Ok(body.with_terms(Terms {
-                    automatic_lessee: automatic_lessee(&request),
-                    ..Terms::default()
-                }))
+                changes.extend(automatic_lessee(&request).map(FieldChange::AutomaticLessee));
+                Ok(CommandBody::UpdateNode { node, expected_version, changes })
             })
             .await?;
         let warnings =

@@ -1,20 +1,13 @@
 //! Plans, starts, pauses and aborts rollouts. The state machine advances them.
 
 mod options;
+mod request;
 mod turns;
 mod warnings;
 
-use std::collections::BTreeMap;
-
 use bessemer_domain::machine::rules::rollout::{schedule, stages};
-use bessemer_domain::model::ids::{CommandId, NodeId, NodeName, RolloutId};
-use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Verb};
-use bessemer_domain::model::order::{Part, Selection, Terms};
-use bessemer_domain::model::rollout::{
-    HealthCheckKind, NODES_MAX, Rollout, RolloutSpec, RolloutVerb,
-};
-use bessemer_domain::model::selector::{Field, Selector};
-use bessemer_domain::queries::kexec::{FirmwareBoot, Start};
+use bessemer_domain::model::ids::{CommandId, NodeName, RolloutId};
+use bessemer_domain::model::rollout::{HealthCheckKind, Rollout, RolloutVerb, Turns};
 use bessemer_domain::queries::preview::preview_turn;
 use bessemer_domain::queries::rollout::restarts;
 use bessemer_domain::{
@@ -24,14 +17,11 @@ use bessemer_proto::{message, v1};
 use bessemer_wire::rollout;
 use uuid::Uuid;
 
+use self::request::ResolvedRollout;
 use self::warnings::{allocated, kept_by_rebuilds, mistaken, of_options};
-use super::deployment::network_data;
-use super::deployment::pipeline::{Checked, Pinned, Purpose};
-use super::deployment::rebuild::reset_terms;
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::node::mistakes;
-use crate::operations::node::order::allocation_condition;
 use crate::operations::project;
 use crate::operations::reference::{NodeReference, new_id};
 
@@ -51,15 +41,16 @@ impl Api {
         request: v1::CreateRolloutRequest,
     ) -> Result<v1::OrderPreview, RequestError> {
         let state = self.state(Freshness::Latest).await?;
-        let RolloutRequest { spec, nodes, terms, warning, .. } =
-            self.asked(requester, &state, &request).await?;
+        let ResolvedRollout { spec, options, nodes, warning, .. } =
+            self.resolve_rollout(requester.who.project(), &state, &request).await?;
         let [node] = nodes[..] else {
             let count = nodes.len().to_string();
             return Err(Invalid::new("nodes", &count, "must name exactly one node").into());
         };
-        let mut preview = preview_turn(&state, &spec, &terms, node)?;
+        let mut preview = preview_turn(&state, &spec, &options, node)?;
         preview.facts.clear();
-        preview.notes.extend(terms.first_boot_warning.into_iter().chain(warning));
+        preview.notes.extend(spec.order().and_then(|order| order.first_boot_warning.clone()));
+        preview.notes.extend(warning);
         let project = requester.who.project();
         let mistakes = state.node(node).map(|it| mistakes::of_node(project, &state, it, &[]));
         preview.notes.extend(mistakes.into_iter().flatten());
@@ -141,15 +132,6 @@ impl Api {
     }
 }
 
-/// A rollout request in domain types.
-struct RolloutRequest {
-    spec: RolloutSpec,
-    nodes: Vec<NodeId>,
-    image_bytes: Option<u64>,
-    terms: Terms,
-    warning: Option<String>,
-}
-
 impl Api {
     async fn planned(
         &self,
@@ -158,35 +140,32 @@ impl Api {
         request: &v1::CreateRolloutRequest,
     ) -> Result<v1::Rollout, RequestError> {
         let state = self.state(Freshness::Latest).await?;
-        let RolloutRequest { spec, nodes, image_bytes, terms, warning } =
-            self.asked(requester, &state, request).await?;
-        let plan = state.plan_rollout(&spec, &nodes, image_bytes, &terms)?;
-        let mut kept = kept_by_rebuilds(&state, &spec, &plan.nodes, &terms);
+        let ResolvedRollout { spec, options, nodes, image_bytes, warning } =
+            self.resolve_rollout(requester.who.project(), &state, request).await?;
+        let plan = state.plan_rollout(&spec, &options, &nodes, image_bytes)?;
+        let mut kept = kept_by_rebuilds(&state, &spec, &plan.nodes);
         kept.extend(allocated(&state, &spec, &plan.nodes).into_iter().chain(warning));
         kept.extend(mistaken(requester.who.project(), &state, &plan.nodes));
-        kept.extend(terms.rollout.iter().flat_map(|it| of_options(&state, it, &plan.nodes)));
+        kept.extend(of_options(&state, &options, &plan.nodes));
         let id = RolloutId::new(new_id(&request.id)?);
-        let planned = Rollout::new(id, spec, plan, caller.actor, now());
+        let schedule = schedule::of(&state, &spec, &options, &plan.nodes);
+        let mut planned = Rollout::new(id, spec, plan, caller.actor, now());
+        planned.turns = schedule.map(|schedule| Turns::new(schedule.into()));
         let mut message = rollout::whole_to_proto(&state, &planned);
-        if let Some(options) = &terms.rollout {
-            let schedule = schedule::of(&state, &planned.spec, options, &planned.plan.nodes);
-            rollout::add_schedule(&mut message, &schedule, 0);
-            options::add_drift(&state, options, &mut message.status.get_or_insert_default().nodes);
-        }
+        options::add_drift(&state, &options, &mut message.status.get_or_insert_default().nodes);
         // A plan is not a rollout yet, so it has no id, state or wait.
         if let (Some(metadata), Some(status)) = (&mut message.metadata, &mut message.status) {
             metadata.id.clear();
             status.state.clear();
             status.waiting_on = None;
-            status.missed_count = rollout::missed_count(&planned, Some(&terms));
             let refusal = planned.plan.check_not_empty().err();
-            let restarts = restarts(&state, terms.rollout.as_deref(), &planned.plan.nodes);
+            let restarts = restarts(&state, &options, &planned.plan.nodes);
             let of_tenant = |(tenant, count): (&str, u32)| {
                 message!(v1::TenantRestarts { tenant: tenant.to_owned(), count })
             };
             status.restarts = restarts.into_iter().map(of_tenant).collect();
             status.refusal = refusal.map(|it| it.to_string()).unwrap_or_default();
-            status.warnings.extend(terms.first_boot_warning.into_iter().chain(kept));
+            status.warnings.extend(kept);
         }
         Ok(message)
     }
@@ -209,106 +188,16 @@ impl Api {
             return Ok(first);
         }
         refuse_repeat(&state, caller.command_id, first.and_then(Result::err))?;
-        let RolloutRequest { spec, nodes, image_bytes, terms, .. } =
-            self.asked(requester, &state, request).await?;
+        let ResolvedRollout { spec, options, nodes, image_bytes, .. } =
+            self.resolve_rollout(requester.who.project(), &state, request).await?;
         let spec = Box::new(spec);
-        let body =
-            CommandBody::CreateRollout { rollout: new, spec, nodes, image_bytes }.with_terms(terms);
+        let body = CommandBody::CreateRollout { rollout: new, spec, options, nodes, image_bytes };
         let accepted = self.submit(caller, body).await?;
         // A retry returns the rollout that the first attempt started.
         Ok(match accepted.subject {
             Some(Subject::Rollout(first)) => first,
             Some(_) | None => new,
         })
-    }
-
-    async fn asked(
-        &self,
-        requester: &Requester,
-        state: &State,
-        request: &v1::CreateRolloutRequest,
-    ) -> Result<RolloutRequest, RequestError> {
-        if request.nodes.len() > NODES_MAX {
-            let reason = format!("are more than {NODES_MAX}");
-            return Err(Invalid::new("nodes", &request.nodes.len().to_string(), reason).into());
-        }
-        let id = |reference: &String| reference.parse::<NodeReference>()?.id(state);
-        let nodes = request.nodes.iter().map(id).collect::<Result<Vec<_>, RequestError>>()?;
-        let options = options::from_proto(state, request)?;
-        let skip_allocated = ("skip_allocated", "");
-        let allocation =
-            allocation_condition(requester, state, skip_allocated, request.skip_allocated)?;
-        let selector = Some(&request.selector).filter(|it| !it.is_empty());
-        let selector = selector.map(|it| it.parse::<Selector>()).transpose()?;
-        let selection =
-            selector.map(|it| Selection { includes_protected: it.asks_for(Field::Protected) });
-        if options.as_ref().is_some_and(|it| !it.runbooks.is_empty()) {
-            let spec = rollout::spec_for_runbooks(request)?;
-            let terms = Terms { allocation, selection, rollout: options, ..Terms::default() };
-            return Ok(RolloutRequest { spec, nodes, image_bytes: None, terms, warning: None });
-        }
-        let given = request.spec.as_ref().and_then(|spec| spec.deployment.as_ref());
-        let is_named = given.is_none_or(|given| !given.deploy_interface.is_empty());
-        let interface = if is_named { None } else { interface_of(state, &nodes)? };
-        let Some(given) = given else {
-            let field = if request.spec.is_some() { "spec.deployment" } else { "spec" };
-            return Err(Invalid::new(field, "", "is required").into());
-        };
-        let first = nodes.first().and_then(|id| state.node(*id));
-        let purpose = Purpose::Rollout { first, interface: interface.unwrap_or_default() };
-        let Checked { spec, content, mut image, mut warning } =
-            self.check_request(requester, state, purpose, given.clone()).await?;
-        let spec = rollout::spec_with_deployment(request, |_| Ok(spec))?;
-        let mut terms = reset_terms(&request.reset, spec.verb == Verb::Rebuild)?;
-        terms.content = content;
-        terms.allocation = allocation;
-        terms.selection = selection;
-        terms.rollout = options;
-        terms.kexec = request.kexec;
-        let mut targets: Vec<_> = nodes.iter().filter_map(|id| state.node(*id)).collect();
-        if request.node_network_data {
-            network_data::check(Some(given))?;
-            warning = network_data::check_nodes(state, &spec.deployment, &targets)?.or(warning);
-            terms.node_network_data = true;
-        }
-        // The warnings about the network are not for nodes that keep their network data.
-        if spec.verb == Verb::Rebuild
-            && terms.keeps(Part::ConfigDrive)
-            && !has_network_data(&spec.deployment)
-        {
-            targets.retain(|it| {
-                !state.rebuild_basis(it, true).is_some_and(|it| has_network_data(&it.spec))
-            });
-        }
-        self.check_first_boot(&spec.deployment, &targets, true, &mut terms).await?;
-        self.bind_deployment(None, &spec.deployment, Pinned::Listed, &mut terms).await?;
-        if image.is_none() {
-            image = self.find_prepared(&spec.deployment).await;
-        }
-        let image_bytes = image.as_ref().and_then(|it| Some(it.resolved.as_ref()?.raw_size_bytes));
-        if let Ok(plan) = state.plan_rollout(&spec, &nodes, image_bytes, &terms) {
-            self.check_rollout(state, &spec, &plan.nodes, image.as_ref())?;
-            warning = warning.or_else(|| firmware_boot_warning(state, &spec, &terms, &plan.nodes));
-        }
-        Ok(RolloutRequest { spec, nodes, image_bytes, terms, warning })
-    }
-
-    /// Refuses a rollout that cannot succeed: a canary would fail, or every node would. Any other
-    /// node that is not ready fails in its turn, untouched.
-    fn check_rollout(
-        &self,
-        state: &State,
-        spec: &RolloutSpec,
-        nodes: &[NodeId],
-        image: Option<&v1::Image>,
-    ) -> Result<(), RequestError> {
-        let nodes = nodes.iter().filter_map(|id| state.node(*id));
-        let mut checks = nodes.map(|node| self.require_ready(state, node, &spec.deployment, image));
-        checks.clone().take(spec.limits.canary as usize).collect::<Result<(), _>>()?;
-        match checks.next() {
-            Some(Err(first)) if checks.all(|check| check.is_err()) => Err(first),
-            _ => Ok(()),
-        }
     }
 
     async fn steer(
@@ -369,29 +258,6 @@ impl Api {
     }
 }
 
-fn has_network_data(spec: &DeploymentSpec) -> bool {
-    spec.config_drive.as_ref().is_some_and(|it| it.network_data.is_some())
-}
-
-/// The deploy interface that the nodes have; none when there is no node.
-fn interface_of(state: &State, nodes: &[NodeId]) -> Result<Option<DeployInterface>, RequestError> {
-    let known = nodes.iter().filter_map(|id| state.node(*id));
-    let found: BTreeMap<_, _> = known
-        .map(|node| Ok((node.spec.instance_deploy_interface()?.as_str(), node)))
-        .collect::<Result<_, Invalid>>()?;
-    let mut found = found.into_iter();
-    let (first, second) = (found.next(), found.next());
-    if let (Some((one, node)), Some((other, its))) = (first, second) {
-        let reason = format!(
-            "is required: the nodes have different ones, {} `{one}` and {} `{other}`",
-            node.label(),
-            its.label()
-        );
-        return Err(Invalid::new("spec.deployment.deploy_interface", "", reason).into());
-    }
-    Ok(first.map(|(_, node)| node.spec.instance_deploy_interface()).transpose()?)
-}
-
 /// All rollouts that are kept, the newest first.
 pub(crate) fn newest_first(state: &State) -> Vec<&Rollout> {
     let mut rollouts: Vec<_> = state.rollouts().collect();
@@ -450,20 +316,4 @@ fn refuse_repeat(
     Err(first
         .unwrap_or_else(|| late().into())
         .because(Details::from(Cause::IdUsed).with("rollout", id.to_string())))
-}
-
-/// Tells the caller at once if the last node of a rollout with `kexec` will not use it.
-fn firmware_boot_warning(
-    state: &State,
-    spec: &RolloutSpec,
-    terms: &Terms,
-    nodes: &[NodeId],
-) -> Option<String> {
-    let last = *nodes.last().filter(|_| terms.kexec)?;
-    let start = match nodes.len() <= spec.limits.canary as usize {
-        true => Start::Firmware(FirmwareBoot::Canary),
-        false => preview_turn(state, spec, terms, last).ok()?.start?,
-    };
-    let label = state.node(last)?.label();
-    (start != Start::Kexec).then(|| format!("node {label}: {}", start.note()))
 }

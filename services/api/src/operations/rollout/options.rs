@@ -12,12 +12,11 @@ use bessemer_wire::{quantity, time};
 /// The most differences that a plan names for one node.
 const DIFFERENCES_MAX: usize = 3;
 
-/// `None` for a request without options.
 pub(super) fn from_proto(
     state: &State,
     request: &v1::CreateRolloutRequest,
-) -> Result<Option<Box<RolloutOptions>>, RequestError> {
-    let Some(spec) = &request.spec else { return Ok(None) };
+) -> Result<RolloutOptions, RequestError> {
+    let Some(spec) = &request.spec else { return Ok(RolloutOptions::default()) };
     let mut options =
         RolloutOptions { waits_for_release: spec.wait_for_release, ..RolloutOptions::default() };
     for name in &spec.runbooks {
@@ -29,10 +28,7 @@ pub(super) fn from_proto(
         let key = limit.key.parse().map_err(|it: Invalid| it.under("spec.key_limits"))?;
         options.key_limits.push(KeyLimit::new(key, limit.max));
     }
-    if options == RolloutOptions::default() {
-        return Ok(None);
-    }
-    Ok(Some(Box::new(options)))
+    Ok(options)
 }
 
 /// A runbook that was edited after a failure is most likely a correction, and a resume would send

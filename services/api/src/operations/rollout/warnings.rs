@@ -7,8 +7,7 @@ use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::baseline::Baseline;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Node, Step, Verb};
-use bessemer_domain::model::order::Terms;
-use bessemer_domain::model::rollout::{KeyLimit, RolloutOptions, RolloutSpec, Stage};
+use bessemer_domain::model::rollout::{KeyLimit, RolloutOptions, RolloutSpec, RolloutWork, Stage};
 use bessemer_domain::model::selector::{Requirement, Selector};
 use bessemer_domain::queries::mistakes::of_selector;
 
@@ -20,21 +19,17 @@ use crate::operations::node::mistakes;
 const MISTAKES_MAX: usize = 20;
 
 /// The parts that the nodes of a rollout keep from their deployments, with a count for each.
-pub(super) fn kept_by_rebuilds(
-    state: &State,
-    spec: &RolloutSpec,
-    nodes: &[NodeId],
-    terms: &Terms,
-) -> Vec<String> {
+pub(super) fn kept_by_rebuilds(state: &State, spec: &RolloutSpec, nodes: &[NodeId]) -> Vec<String> {
     const WARNINGS_MAX: usize = 10;
     let mut groups = BTreeMap::<String, Vec<&Node>>::new();
-    let rebuilt = nodes.iter().filter(|_| spec.verb == Verb::Rebuild);
-    for node in rebuilt.filter_map(|id| state.node(*id)) {
+    let RolloutWork::Rebuild(order) = &spec.work else { return Vec::new() };
+    for node in nodes.iter().filter_map(|id| state.node(*id)) {
+        let mut merged = order.clone();
         // A node whose config drive cannot be merged fails in its turn.
-        let Ok(merged) = state.inherit(node, None, terms, spec.deployment.clone()) else {
+        if state.complete_rebuild(node, None, &mut merged).is_err() {
             continue;
-        };
-        for warning in kept::warnings(Some(&spec.deployment), &merged) {
+        }
+        for warning in kept::warnings(Some(&order.spec), &merged.spec) {
             groups.entry(warning).or_default().push(node);
         }
     }
@@ -51,7 +46,7 @@ pub(super) fn kept_by_rebuilds(
 
 /// Warns of the nodes that the rollout deploys although they have an allocation.
 pub(super) fn allocated(state: &State, spec: &RolloutSpec, nodes: &[NodeId]) -> Option<String> {
-    let deployed = nodes.iter().filter(|_| spec.verb == Verb::Deploy);
+    let deployed = nodes.iter().filter(|_| spec.verb() == Verb::Deploy);
     let mut allocated =
         deployed.filter_map(|id| state.node(*id)).filter_map(|it| Some((it, it.allocation?)));
     let (node, allocation) = allocated.next()?;
@@ -95,7 +90,7 @@ fn some_of<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> Option<String> {
 fn maybe_down(state: &State, planned: &[NodeId]) -> BTreeSet<NodeId> {
     let mut nodes = BTreeSet::new();
     for rollout in newest_first(state).into_iter().rev() {
-        let dismissed = state.rollout_turns(rollout.id).map(|it| &it.dismissed);
+        let dismissed = rollout.turns.as_ref().map(|it| &it.dismissed);
         for (node, stage, _) in stages(state, rollout) {
             match stage {
                 Stage::Skipped => false,

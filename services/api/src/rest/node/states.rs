@@ -14,7 +14,8 @@ use serde_json::{Map, Value};
 use super::fields::{NODE, STATES};
 use super::{config_drive, reference};
 use crate::operations::api::{Api, Freshness};
-use crate::operations::instance_info::{self, Malformed, ProvisionExtras};
+use crate::operations::instance_info::{self, Malformed, ProvisionExtras, has_stored_drive};
+use crate::operations::node::order::{Checks, OrderRequest, Requested};
 use crate::operations::project::{View, check_replacement, view};
 use crate::rest::Shared;
 use crate::rest::answer;
@@ -23,6 +24,8 @@ use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::resource::Context;
 use crate::rest::value::{Fields, flag};
+use bessemer_domain::model::order::{DeployRequest, DeployVerb, Origin};
+use bessemer_wire::deployment::input_from_proto;
 
 /// The microversion that introduced soft power actions and timeouts.
 const SOFT_POWER_SINCE: u16 = 27;
@@ -156,17 +159,16 @@ pub(in crate::rest) async fn provision(
     let keys = api.keys.as_ref();
     match verb {
         Verb::Deploy => {
-            let deploy =
-                ask.deployment(|node| instance_info::described(keys, node, brought).map(Some));
-            api.deploy_node(requester, deploy.await?).await?
+            let described = |node: &Node| instance_info::described(keys, node, brought).map(Some);
+            ask.deploy(DeployVerb::Deploy, described).await?
         }
         Verb::Rebuild => {
-            let deploy = ask.deployment(|node| instance_info::of_rebuild(keys, node, brought));
-            api.rebuild_node(requester, deploy.await?).await?
+            ask.deploy(DeployVerb::Rebuild, |node| instance_info::of_rebuild(keys, node, brought))
+                .await?
         }
         Verb::Adopt => {
-            let deploy = ask.deployment(|node| instance_info::of_adoption(keys, node).map(Some));
-            api.adopt_node(requester, deploy.await?).await?
+            ask.deploy(DeployVerb::Adopt, |node| instance_info::of_adoption(keys, node).map(Some))
+                .await?
         }
         Verb::Clean => {
             let cleaned = api.clean_node(requester, ask.cleaning(&clean_steps, runbook)?).await;
@@ -254,20 +256,25 @@ impl ProvisionCall<'_> {
         }
     }
 
-    async fn deployment(
+    async fn deploy(
         &self,
+        verb: DeployVerb,
         of: impl FnOnce(&Node) -> Result<Option<v1::DeploymentSpec>, Malformed>,
-    ) -> Result<v1::DeployNodeRequest, Fault> {
+    ) -> Result<v1::Node, Fault> {
         let state = self.api.state(Freshness::Latest).await?;
         let node = reference(&self.node)?.find(&state)?;
         check_replacement(self.asked.project(), &state, node, false)?;
         let node = &*View::new(self.asked.project(), &state, node).node_with_settings();
-        Ok(v1::DeployNodeRequest {
-            command_id: self.command_id.clone(),
-            node: self.node.clone(),
-            version: self.asked.expected_version(),
-            deployment: of(node)?,
-        })
+        let input = of(node)?.as_ref().map(input_from_proto).transpose()?;
+        let keys = self.api.keys.as_ref();
+        let has_its_drive = input.as_ref().is_some_and(|it| has_stored_drive(keys, node, it));
+        let origin = Origin::Instance { has_its_drive };
+        let request = Box::new(DeployRequest { origin, ..DeployRequest::new(verb, input) });
+        let action = Requested::Deployment(request, Checks::ByConductor);
+        let request = OrderRequest::new(self.node.clone(), self.asked.expected_version(), action);
+        let requester = self.asked.requester();
+        let caller = requester.caller(&self.command_id)?;
+        Ok(Box::pin(self.api.place_order(&requester, caller, request)).await?)
     }
 
     /// Plug-in steps without a priority run in the given order.

@@ -10,6 +10,7 @@ use super::interfaces::KINDS;
 use super::reference;
 use crate::operations::api::Freshness;
 use crate::operations::instance_info::{deploy_interface, described_deployment};
+use crate::operations::validation::Obstacles;
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::RequestContext;
@@ -29,13 +30,13 @@ pub(in crate::rest) async fn validate(
         .then(|| described_deployment(rest.api.keys.as_ref(), node).ok())
         .flatten();
     for (interface, verdict) in
-        rest.api.verdicts(&asked.requester(), &state, node, fake.as_ref()).await
+        rest.api.verdicts(&asked.requester(), &state, node, fake.map(Ok)).await
     {
         let is_shown = told.get(interface).is_none_or(|verdict| verdict["result"] == true);
         if is_shown {
             told.insert(
                 interface.to_owned(),
-                match verdict {
+                match verdict.or_else(Obstacles::of_settings) {
                     Ok(()) => json!({ "result": true }),
                     Err(reason) => {
                         json!({ "result": false, "reason": redact::text(&reason.to_string()) })

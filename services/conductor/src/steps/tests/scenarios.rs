@@ -1,13 +1,15 @@
 //! The nodes and commands of the table's rows.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb as Verb;
 use bessemer_domain::model::ids::{NodeId, PortId, RolloutId};
 use bessemer_domain::model::node::{
     BootInterface, DeployInterface, DeploymentSpec, NodeSpec, RaidConfig, RequestedStep, Step,
 };
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 use bessemer_domain::model::port::PortChange;
+use bessemer_domain::model::rollout::RolloutWork;
 use bessemer_domain::model::rollout::{Limits, RolloutOptions, RolloutSpec};
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_proto::v1;
@@ -31,7 +33,7 @@ pub(super) struct Scenario {
 }
 
 impl Scenario {
-    fn then(mut self, verb: Verb) -> Self {
+    fn then(mut self, verb: Action) -> Self {
         self.commands.push(provision(verb));
         self
     }
@@ -46,8 +48,8 @@ impl Scenario {
     }
 }
 
-pub(super) fn provision(verb: Verb) -> CommandBody {
-    CommandBody::Provision { node: NODE, expected_version: None, verb }
+pub(super) fn provision(verb: Action) -> CommandBody {
+    CommandBody::from(Order::new(NODE, verb))
 }
 
 fn step(name: &str, priority: u32, args: Value) -> RequestedStep {
@@ -76,17 +78,19 @@ fn image() -> Box<DeploymentSpec> {
 }
 
 fn available() -> Scenario {
-    verify().with(|spec| spec.automated_clean = Some(false)).then(Verb::Provide)
+    verify().with(|spec| spec.automated_clean = Some(false)).then(Action::Provide)
 }
 
 pub(super) fn active() -> Scenario {
-    available().then(Verb::Deploy(image()))
+    available().then(Action::Deploy((*image()).into()))
 }
 
 /// A step of the BMC, followed by one that needs the agent.
 fn bmc_step(name: &str, args: Value) -> Scenario {
-    verify()
-        .then(Verb::Clean(vec![Step::asked_for(step(name, 99, args)), Step::EraseDevicesMetadata]))
+    verify().then(Action::Clean(vec![
+        Step::asked_for(step(name, 99, args)),
+        Step::EraseDevicesMetadata,
+    ]))
 }
 
 fn root_volume() -> Value {
@@ -97,7 +101,7 @@ fn root_volume() -> Value {
 
 fn raid(config: Value, steps: Vec<Step>) -> Scenario {
     let config = RaidConfig::read(serde_json::from_value(config).unwrap()).unwrap();
-    verify().with(|spec| spec.target_raid_config = config).then(Verb::Clean(steps))
+    verify().with(|spec| spec.target_raid_config = config).then(Action::Clean(steps))
 }
 
 fn firmware_images() -> Value {
@@ -108,15 +112,15 @@ fn firmware_images() -> Value {
 pub(super) fn verify() -> Scenario {
     let spec = NodeSpec { driver: "redfish".to_owned(), ..NodeSpec::default() };
     Scenario { spec, commands: Vec::new(), stages_changes: false, ignores_button: false }
-        .then(Verb::Manage)
+        .then(Action::Manage)
 }
 
 pub(super) fn adopt() -> Scenario {
-    verify().then(Verb::Adopt(image()))
+    verify().then(Action::Adopt((*image()).into()))
 }
 
 pub(super) fn inspect() -> Scenario {
-    verify().then(Verb::Inspect)
+    verify().then(Action::Inspect)
 }
 
 pub(super) fn inspect_out_of_band() -> Scenario {
@@ -124,7 +128,7 @@ pub(super) fn inspect_out_of_band() -> Scenario {
 }
 
 pub(super) fn clean() -> Scenario {
-    verify().with(|spec| spec.erase_devices = true).then(Verb::Provide)
+    verify().with(|spec| spec.erase_devices = true).then(Action::Provide)
 }
 
 pub(super) fn clean_with_fast_track() -> Scenario {
@@ -133,38 +137,35 @@ pub(super) fn clean_with_fast_track() -> Scenario {
 
 pub(super) fn provide_and_deploy() -> Scenario {
     let mut scenario = verify();
-    scenario.commands.push(CommandBody::ProvideAndDeploy {
-        node: NODE,
-        expected_version: None,
-        spec: image(),
-    });
+    scenario
+        .commands
+        .push(CommandBody::from(Order::new(NODE, Action::ProvideAndDeploy((*image()).into()))));
     scenario
 }
 
 pub(super) fn stage() -> Scenario {
     let mut scenario = available();
-    scenario.commands.push(CommandBody::StageImage {
-        node: NODE,
-        expected_version: None,
-        spec: image(),
-    });
+    scenario.commands.push(CommandBody::from(Order::new(NODE, Action::Stage((*image()).into()))));
     scenario
 }
 
 pub(super) fn direct() -> Scenario {
-    direct_with_boot_timeout(600)
+    direct_with_boot_timeout(Some(600))
 }
 
-pub(super) fn direct_with_boot_timeout(seconds: u32) -> Scenario {
+pub(super) fn direct_with_boot_timeout(chosen: Option<u32>) -> Scenario {
     let mut spec = image();
     spec.config_drive = serde_json::from_value(json!({"meta_data": {}})).unwrap();
-    spec.boot_timeout_seconds = Some(seconds);
+    spec.boot_timeout_seconds = chosen.or(Some(DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS));
+    spec.has_exact_boot_timeout = chosen.is_some();
     let capabilities = ("capabilities".to_owned(), "boot_mode:uefi,secure_boot:true".into());
-    available().with(|spec| spec.properties.extend([capabilities])).then(Verb::Deploy(spec))
+    available()
+        .with(|spec| spec.properties.extend([capabilities]))
+        .then(Action::Deploy((*spec).into()))
 }
 
 pub(super) fn direct_with_fast_track() -> Scenario {
-    clean_with_fast_track().then(Verb::Deploy(image()))
+    clean_with_fast_track().then(Action::Deploy((*image()).into()))
 }
 
 pub(super) fn kexec() -> Scenario {
@@ -172,7 +173,7 @@ pub(super) fn kexec() -> Scenario {
     spec.config_drive = serde_json::from_value(json!({"meta_data": {}})).unwrap();
     available()
         .with(|spec| spec.driver_info.extend([("kexec".to_owned(), true.into())]))
-        .then(Verb::Deploy(spec))
+        .then(Action::Deploy((*spec).into()))
 }
 
 pub(super) fn refused_kexec() -> Scenario {
@@ -188,7 +189,7 @@ pub(super) fn silent_kexec_without_power_off() -> Scenario {
 }
 
 pub(super) fn rebuild() -> Scenario {
-    active().then(Verb::Rebuild(None))
+    active().then(Action::Rebuild(DeployOrder::repeat()))
 }
 
 pub(super) fn rebuild_without_power_off() -> Scenario {
@@ -196,71 +197,80 @@ pub(super) fn rebuild_without_power_off() -> Scenario {
 }
 
 pub(super) fn ansible() -> Scenario {
-    available().then(Verb::Deploy(deployment(DeployInterface::Ansible, "file:///images/os.raw")))
+    available().then(Action::Deploy(
+        (*deployment(DeployInterface::Ansible, "file:///images/os.raw")).into(),
+    ))
 }
 
 pub(super) fn bootc() -> Scenario {
-    available().then(Verb::Deploy(deployment(DeployInterface::Bootc, "oci://registry/os:1")))
+    available()
+        .then(Action::Deploy((*deployment(DeployInterface::Bootc, "oci://registry/os:1")).into()))
 }
 
 pub(super) fn anaconda() -> Scenario {
     available()
         .with(|spec| spec.boot_interface = Some(BootInterface::Ipxe))
-        .then(Verb::Deploy(deployment(DeployInterface::Anaconda, "http://mirror/os/")))
+        .then(Action::Deploy((*deployment(DeployInterface::Anaconda, "http://mirror/os/")).into()))
 }
 
 pub(super) fn ramdisk() -> Scenario {
-    available().then(Verb::Deploy(Box::new(DeploymentSpec {
-        image: None,
-        deploy_interface: DeployInterface::Ramdisk,
-        boot_iso: Some("file:///images/live.iso".to_owned()),
-        ..*image()
-    })))
+    available().then(Action::Deploy(
+        DeploymentSpec {
+            image: None,
+            deploy_interface: DeployInterface::Ramdisk,
+            boot_iso: Some("file:///images/live.iso".to_owned()),
+            ..*image()
+        }
+        .into(),
+    ))
 }
 
 pub(super) fn custom_agent() -> Scenario {
-    available().then(Verb::Deploy(Box::new(DeploymentSpec {
-        image: None,
-        deploy_interface: DeployInterface::CustomAgent,
-        deploy_steps: steps(&["reboot", "burn_in", "power_off", "wait", "hold", "power_on"]),
-        ..*image()
-    })))
+    available().then(Action::Deploy(
+        DeploymentSpec {
+            image: None,
+            deploy_interface: DeployInterface::CustomAgent,
+            deploy_steps: steps(&["reboot", "burn_in", "power_off", "wait", "hold", "power_on"]),
+            ..*image()
+        }
+        .into(),
+    ))
 }
 
 pub(super) fn undeploy() -> Scenario {
-    direct().then(Verb::Undeploy)
+    direct().then(Action::Undeploy)
 }
 
 pub(super) fn undeploy_without_power_off() -> Scenario {
-    ramdisk().with(|spec| spec.disable_power_off = true).then(Verb::Undeploy)
+    ramdisk().with(|spec| spec.disable_power_off = true).then(Action::Undeploy)
 }
 
 pub(super) fn rescue() -> Scenario {
-    active().then(Verb::Rescue { password_hash: "hash".to_owned() })
+    active().then(Action::Rescue { password_hash: "hash".to_owned() })
 }
 
 pub(super) fn unrescue() -> Scenario {
-    rescue().then(Verb::Unrescue)
+    rescue().then(Action::Unrescue)
 }
 
 pub(super) fn service() -> Scenario {
-    active().then(Verb::Service(steps(&["burn_in"])))
+    active().then(Action::Service(steps(&["burn_in"])))
 }
 
 pub(super) fn service_without_agent() -> Scenario {
-    active().then(Verb::Service(steps(&["reboot", "wait", "power_off", "power_on"])))
+    active().then(Action::Service(steps(&["reboot", "wait", "power_off", "power_on"])))
 }
 
 pub(super) fn abort_service() -> Scenario {
     // The agent has to boot before the step is known to be missing.
-    active().then(Verb::Service(steps(&["not_offered"]))).then(Verb::Abort)
+    active().then(Action::Service(steps(&["not_offered"]))).then(Action::Abort)
 }
 
 pub(super) fn abort_service_of_untouched_system() -> Scenario {
     let unknown = json!({"settings": [{"name": "Unknown", "value": "on"}]});
     active()
-        .then(Verb::Service(vec![step("bios.apply_configuration", 1, unknown)]))
-        .then(Verb::Abort)
+        .then(Action::Service(vec![step("bios.apply_configuration", 1, unknown)]))
+        .then(Action::Abort)
 }
 
 pub(super) fn software_raid() -> Scenario {
@@ -310,7 +320,7 @@ pub(super) fn firmware_update() -> Scenario {
 }
 
 pub(super) fn firmware_update_without_agent() -> Scenario {
-    active().then(Verb::Service(vec![step("firmware.update", 1, firmware_images())])).staged()
+    active().then(Action::Service(vec![step("firmware.update", 1, firmware_images())])).staged()
 }
 
 pub(super) fn service_of_a_stuck_system() -> Scenario {
@@ -320,7 +330,7 @@ pub(super) fn service_of_a_stuck_system() -> Scenario {
 pub(super) fn bmc_update_beside_a_system() -> Scenario {
     let image = json!({"component": "bmc", "url": "http://images/firmware.bin"});
     active()
-        .then(Verb::Service(vec![step("firmware.update", 1, json!({"settings": [image]}))]))
+        .then(Action::Service(vec![step("firmware.update", 1, json!({"settings": [image]}))]))
         .staged()
 }
 
@@ -328,7 +338,7 @@ pub(super) fn bmc_update_beside_a_system() -> Scenario {
 pub(super) fn stepped_update() -> Scenario {
     let image = |version: &str| json!({"component": "bios", "url": format!("http://images/{version}"), "version": version});
     let images = json!({"settings": [image("2"), image("3")]});
-    active().then(Verb::Service(vec![step("firmware.update", 1, images)])).staged()
+    active().then(Action::Service(vec![step("firmware.update", 1, images)])).staged()
 }
 
 /// The system is stopped again while it boots, as in a rollout for a machine that was off.
@@ -337,7 +347,7 @@ pub(super) fn power_off_after_a_setting() -> Scenario {
     let steps = vec![step("bios.apply_configuration", 2, setting), step("power_off", 1, json!({}))];
     active()
         .with(|spec| spec.driver_info.extend([("shutdown_seconds".to_owned(), 100.into())]))
-        .then(Verb::Service(steps))
+        .then(Action::Service(steps))
 }
 
 /// A rollout of a setting and of two images.
@@ -354,12 +364,12 @@ pub(super) fn baseline() -> Scenario {
     let limits = Limits { canary: 1, max_in_flight: 1, max_failed_percent: 0 };
     let rollout = CommandBody::CreateRollout {
         rollout: RolloutId::new(Uuid::from_u128(1)),
-        spec: Box::new(RolloutSpec::for_runbooks(None, limits, None)),
+        spec: Box::new(RolloutSpec { limits, ..RolloutSpec::new(RolloutWork::Runbooks) }),
         nodes: vec![NODE],
         image_bytes: None,
+        options,
     };
-    let terms = Terms { rollout: Some(Box::new(options)), ..Terms::default() };
-    scenario.commands.push(rollout.with_terms(terms));
+    scenario.commands.push(rollout);
     scenario
 }
 
@@ -371,11 +381,11 @@ pub(super) fn deploy_on_tenant_network() -> Scenario {
 }
 
 pub(super) fn rescue_on_tenant_network() -> Scenario {
-    deploy_on_tenant_network().then(Verb::Rescue { password_hash: "hash".to_owned() })
+    deploy_on_tenant_network().then(Action::Rescue { password_hash: "hash".to_owned() })
 }
 
 pub(super) fn undeploy_from_tenant_network() -> Scenario {
-    deploy_on_tenant_network().with(|spec| spec.automated_clean = Some(true)).then(Verb::Undeploy)
+    deploy_on_tenant_network().with(|spec| spec.automated_clean = Some(true)).then(Action::Undeploy)
 }
 
 pub(super) const SERVICE_VLAN: u16 = 10;

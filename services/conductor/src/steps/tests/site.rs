@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::PowerState;
 use bessemer_domain::model::node::Step;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::url_secrets::Purpose;
 use bessemer_domain::process::lease::OwnLease;
 use bessemer_domain::queries::effects::{Effect, effect};
@@ -152,7 +152,7 @@ pub(super) async fn work(world: &World, context: &Context) {
                 if !matches!(job.step, Step::Hold(_)) {
                     run.await;
                 } else if timeout(LEASE * 3, run).await.is_err() && world.is_current(*incarnation) {
-                    world.apply(provision(ProvisionVerb::Unhold)).unwrap();
+                    world.apply(provision(Action::Unhold)).unwrap();
                 }
             }
             // A failed plan leaves this request.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::{DeploymentSpec, Node, ProvisionState};
+use bessemer_domain::model::node::{Node, ProvisionState};
 
 use super::machine::{Hardware, Machine};
 use super::world::World;
@@ -18,8 +18,9 @@ async fn deploy_with_timeout(
     keys: &[(&str, u32)],
     prepare: impl FnOnce(&mut Hardware),
 ) -> (Node, Vec<u64>) {
-    let mut scenario =
-        scenarios::direct_with_boot_timeout(DeploymentSpec::boot_timeout_for(boot_timeout));
+    let mut scenario = scenarios::direct_with_boot_timeout(
+        boot_timeout.map(|it| it.as_secs().try_into().unwrap()),
+    );
     scenario
         .spec
         .driver_info

@@ -59,7 +59,14 @@ impl World {
         world.register();
         let ports = vec![(PortId::new(Uuid::from_u128(1)), "52:54:00:00:00:01".parse().unwrap())];
         world
-            .apply(CommandBody::CreateNode { node: NODE, name: None, spec: Box::new(spec), ports })
+            .apply(CommandBody::CreateNode {
+                node: NODE,
+                name: None,
+                spec: Box::new(spec),
+                ports,
+                has_system: false,
+                has_automatic_lessee: false,
+            })
             .unwrap();
         Arc::new(world)
     }

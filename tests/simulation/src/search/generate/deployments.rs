@@ -67,6 +67,7 @@ pub(crate) fn plain_deployment() -> DeploymentSpec {
         network_boot: None,
         installation: None,
         boot_timeout_seconds: None,
+        has_exact_boot_timeout: false,
     }
 }
 

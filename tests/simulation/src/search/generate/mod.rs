@@ -68,6 +68,7 @@ generators! {
 
     CreateNode: 15 => nodes::create;
     UpdateNode: 70 => nodes::update;
+    ResealNode: 2 => nodes::reseal;
     DeleteNode: 4 => nodes::delete;
     MakeAvailable: 5 => nodes::make_available;
     ResetObservedNode: 2 => nodes::reset_observed;
@@ -77,12 +78,7 @@ generators! {
     AttachVif: 12 => nodes::attach_vif;
     DetachVif: 3 => nodes::detach_vif;
 
-    Provision: 240 => orders::provision;
-    ProvideAndDeploy: 15 => orders::provide_and_deploy;
-    StageImage: 10 => orders::stage;
-    WithTerms: 70 => orders::with_terms;
-    SetPower: 20 => orders::set_power;
-    SetManagement: 10 => orders::set_management;
+    Order: 240 => orders::provision;
     CreateRollout: 20 => orders::create_rollout;
     SteerRollout: 10 => orders::steer_rollout;
     ReleaseTurn: 10 => orders::release_turn;
@@ -136,6 +132,11 @@ generators! {
 const OTHERS: &[(u32, Generator)] = &[
     (600, |run| (0..run.rng.u32(1..5)).for_each(|_| run.work(5))),
     (200, Run::finish),
+    (15, orders::provide_and_deploy),
+    (10, orders::stage),
+    (70, orders::with_options),
+    (20, orders::set_power),
+    (10, orders::set_management),
     (60, orders::abort_step),
     (60, orders::fail_step),
     (60, valid::recover),

@@ -5,7 +5,6 @@ use bessemer_domain::model::network::Vif;
 use bessemer_domain::model::node::{
     BootInterface, BootOnce, DeployInterface, FieldChange, JsonMap, NodeSpec, RaidConfig,
 };
-use bessemer_domain::model::order::Terms;
 use bessemer_domain::{CommandBody, Subject};
 use serde_json::{Value, json};
 
@@ -71,9 +70,15 @@ pub(super) fn create(run: &mut Run) {
     let ports = ports(run, run.slot);
     let name = Some(name(&format!("n{}", run.slot)));
     let node = run.node_id();
-    let create = CommandBody::CreateNode { node, name, spec: Box::new(spec), ports };
-    let terms = Terms { has_system: run.chance(5), ..Terms::default() };
-    if run.request(create.with_terms(terms)) {
+    let create = CommandBody::CreateNode {
+        node,
+        name,
+        spec: Box::new(spec),
+        ports,
+        has_system: run.chance(5),
+        has_automatic_lessee: false,
+    };
+    if run.request(create) {
         wire_ports(run);
     }
 }
@@ -200,4 +205,11 @@ pub(super) fn detach_vif(run: &mut Run) {
     let attached = run.state.attachment(run.node_id()).vifs.first().map(|vif| vif.id.clone());
     let id = attached.unwrap_or_else(|| vif_id(run));
     run.order(CommandBody::DetachVif { node: run.node_id(), id });
+}
+
+/// Writes the node's `instance_info` again, as a rotation of the keys does.
+pub(super) fn reseal(run: &mut Run) {
+    let info = run.node().map(|node| node.spec.instance_info.clone()).unwrap_or_default();
+    let changes = vec![FieldChange::InstanceInfo(info)];
+    run.request(CommandBody::ResealNode { node: run.node_id(), expected_version: None, changes });
 }

@@ -1,12 +1,12 @@
 //! Orders for machines, and rollouts.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::RolloutId;
 use bessemer_domain::model::node::{
     BootMode, BootOnce, DeployInterface, FieldChange, HashAlgorithm, ImageChecksum, IndicatorState,
     ManagementChange, PowerTarget, ProvisionState, Step, Verb,
 };
-use bessemer_domain::model::order::{AllocationCondition, Content, Part, Terms};
+use bessemer_domain::model::order::Action;
+use bessemer_domain::model::order::{AllocationCondition, Content, Part};
 use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, KeyLimit, Limits, RolloutOptions, RolloutSpec, RolloutVerb,
 };
@@ -17,8 +17,12 @@ use serde_json::json;
 
 use super::deployments::{deployment, steps};
 use super::resources::allocation;
+use crate::member::complete;
 use crate::search::fleet::SLOTS;
 use crate::search::run::{Role, Run};
+use bessemer_domain::model::order::Order;
+use bessemer_domain::model::order::{DeployOrder, Reset};
+use bessemer_domain::model::rollout::RolloutWork;
 use bessemer_domain::queries::access::check_change;
 
 const PARTS: [Part; 7] = [
@@ -45,7 +49,9 @@ impl Run {
             return self.request(body);
         }
         // A member refuses such a command before it reaches the log.
-        check_change(Some(project), &self.state, node.id, &body).is_ok() && self.send(role, body)
+        let completed = complete(&self.state, Some(project), body.clone());
+        completed.is_ok_and(|it| check_change(Some(project), &self.state, node.id, &it).is_ok())
+            && self.send(role, body)
     }
 }
 
@@ -63,29 +69,35 @@ fn verb(run: &mut Run) -> Verb {
     }
 }
 
+fn order(run: &mut Run) -> Box<DeployOrder> {
+    Box::new(DeployOrder { is_instance: true, ..(*deployment(run)).into() })
+}
+
 fn provision_command(run: &mut Run) -> CommandBody {
     let verb = match verb(run) {
-        Verb::Manage => ProvisionVerb::Manage,
-        Verb::Inspect => ProvisionVerb::Inspect,
-        Verb::Adopt => ProvisionVerb::Adopt(deployment(run)),
-        Verb::Clean => ProvisionVerb::Clean(match run.rng.u32(..4) {
+        Verb::Manage => Action::Manage,
+        Verb::Inspect => Action::Inspect,
+        Verb::Adopt => Action::Adopt(order(run)),
+        Verb::Clean => Action::Clean(match run.rng.u32(..4) {
             0 => vec![Step::EraseDevices, Step::EraseDevicesMetadata],
             1 => vec![Step::DeleteRaid, Step::CreateRaid],
             _ => steps(run).into_iter().map(Step::asked_for).collect(),
         }),
-        Verb::Provide => ProvisionVerb::Provide,
-        Verb::Deploy => ProvisionVerb::Deploy(deployment(run)),
-        Verb::Rebuild => ProvisionVerb::Rebuild(run.chance(70).then(|| deployment(run))),
-        Verb::Undeploy => ProvisionVerb::Undeploy,
-        Verb::Abort => ProvisionVerb::Abort,
-        Verb::Rescue => ProvisionVerb::Rescue { password_hash: "$6$salt$hash".to_owned() },
-        Verb::Unrescue => ProvisionVerb::Unrescue,
-        Verb::Service => ProvisionVerb::Service(steps(run)),
-        Verb::Unhold => ProvisionVerb::Unhold,
+        Verb::Provide => Action::Provide,
+        Verb::Deploy => Action::Deploy(order(run)),
+        Verb::Rebuild => {
+            Action::Rebuild(if run.chance(70) { order(run) } else { DeployOrder::repeat() })
+        }
+        Verb::Undeploy => Action::Undeploy,
+        Verb::Abort => Action::Abort,
+        Verb::Rescue => Action::Rescue { password_hash: "$6$salt$hash".to_owned() },
+        Verb::Unrescue => Action::Unrescue,
+        Verb::Service => Action::Service(steps(run)),
+        Verb::Unhold => Action::Unhold,
     };
     let node = run.node_id();
     let expected_version = run.expected_version(&Subject::Node(node));
-    CommandBody::Provision { node, expected_version, verb }
+    CommandBody::from(Order::new(node, verb).at_version(expected_version))
 }
 
 pub(super) fn provision(run: &mut Run) {
@@ -101,8 +113,8 @@ fn advance(run: &mut Run) {
 
 pub(super) fn abort_step(run: &mut Run) {
     advance(run);
-    let verb = ProvisionVerb::Abort;
-    run.order(CommandBody::Provision { node: run.node_id(), expected_version: None, verb });
+    let verb = Action::Abort;
+    run.order(CommandBody::from(Order::new(run.node_id(), verb)));
 }
 
 pub(super) fn fail_step(run: &mut Run) {
@@ -117,8 +129,8 @@ pub(super) fn order_after_restore(run: &mut Run) {
         run.slot = slot;
         let node = run.node_id();
         if run.state.is_unverified(node) {
-            let verb = ProvisionVerb::Deploy(deployment(run));
-            run.request(CommandBody::Provision { node, expected_version: None, verb });
+            let verb = Action::Deploy(order(run));
+            run.request(CommandBody::from(Order::new(node, verb)));
             run.finish();
         }
     }
@@ -126,13 +138,16 @@ pub(super) fn order_after_restore(run: &mut Run) {
 
 pub(super) fn provide_and_deploy(run: &mut Run) {
     let spec = deployment(run);
-    run.order(CommandBody::ProvideAndDeploy { node: run.node_id(), expected_version: None, spec });
+    run.order(CommandBody::from(Order::new(
+        run.node_id(),
+        Action::ProvideAndDeploy((*spec).into()),
+    )));
 }
 
 fn stage_command(run: &mut Run) -> CommandBody {
     let mut spec = deployment(run);
     spec.deploy_interface = DeployInterface::Direct;
-    CommandBody::StageImage { node: run.node_id(), expected_version: None, spec }
+    CommandBody::from(Order::new(run.node_id(), Action::Stage((*spec).into())))
 }
 
 pub(super) fn stage(run: &mut Run) {
@@ -142,13 +157,14 @@ pub(super) fn stage(run: &mut Run) {
 
 fn power_command(run: &mut Run) -> CommandBody {
     use PowerTarget::{Nmi, Off, On, Reboot, ShutDown, SoftOff, SoftReboot};
-    CommandBody::SetPower {
-        node: run.node_id(),
-        expected_version: None,
-        target: run.pick(&[On, On, Off, Reboot, SoftOff, SoftReboot, ShutDown, Nmi]),
-        limit_seconds: run.chance(10).then_some(30),
-        boot_device: run.chance(10).then_some(BootOnce::Disk),
-    }
+    CommandBody::from(Order::new(
+        run.node_id(),
+        Action::Power {
+            target: run.pick(&[On, On, Off, Reboot, SoftOff, SoftReboot, ShutDown, Nmi]),
+            limit_seconds: run.chance(10).then_some(30),
+            boot_device: run.chance(10).then_some(BootOnce::Disk),
+        },
+    ))
 }
 
 pub(super) fn set_power(run: &mut Run) {
@@ -167,26 +183,26 @@ pub(super) fn management_change(run: &mut Run) -> ManagementChange {
 
 pub(super) fn set_management(run: &mut Run) {
     let change = management_change(run);
-    run.order(CommandBody::SetManagement { node: run.node_id(), expected_version: None, change });
+    run.order(CommandBody::from(Order::new(run.node_id(), Action::Management(change))));
 }
 
 fn rollout_command(run: &mut Run) -> CommandBody {
     let kinds = [HealthCheckKind::CallBack {}, HealthCheckKind::Url("http://{name}/".to_owned())];
     let is_deployed = run.node().is_some_and(|node| node.deployment.is_some());
+    let work = if is_deployed { RolloutWork::Rebuild } else { RolloutWork::Deploy };
     let spec = RolloutSpec {
-        name: None,
-        verb: if is_deployed { Verb::Rebuild } else { Verb::Deploy },
-        deployment: *deployment(run),
         limits: Limits { canary: 1, max_in_flight: 2, max_failed_percent: run.pick(&[0, 100]) },
         health_check: run
             .chance(60)
             .then(|| HealthCheck { kind: run.pick(&kinds), limit_seconds: 600 }),
+        ..RolloutSpec::new(work((*deployment(run)).into()))
     };
     CommandBody::CreateRollout {
         rollout: RolloutId::new(run.uuid()),
         spec: Box::new(spec),
         nodes: run.state.nodes().map(|node| node.id).collect(),
         image_bytes: run.pick(&[None, Some(2 << 30)]),
+        options: RolloutOptions::default(),
     }
 }
 
@@ -221,10 +237,12 @@ pub(super) fn create_rollout(run: &mut Run) {
             "steps": [step],
         });
         options.runbooks.extend(serde_json::from_value(runbook).ok());
-        **spec = RolloutSpec::for_runbooks(None, spec.limits, spec.health_check.clone());
+        spec.work = RolloutWork::Runbooks;
     }
-    let terms = Terms { rollout: Some(Box::new(options)), ..Terms::default() };
-    run.request(bound(body, terms));
+    if let CommandBody::CreateRollout { options: own, .. } = &mut body {
+        *own = options;
+    }
+    run.request(body);
     if has_baseline {
         let turbo = run.pick(&["Enabled", "Disabled", "Disabled"]);
         super::reports::report_turbo(run, Some(turbo));
@@ -232,11 +250,19 @@ pub(super) fn create_rollout(run: &mut Run) {
 }
 
 pub(super) fn release_turn(run: &mut Run) {
-    let waits =
-        |id: &RolloutId| run.state.rollout_turns(*id).is_some_and(|it| !it.waiting.is_empty());
+    let waits = |id: &RolloutId| {
+        run.state
+            .rollout(*id)
+            .and_then(|it| it.turns.as_ref())
+            .is_some_and(|it| !it.waiting.is_empty())
+    };
     let waiting = run.state.rollouts().map(|it| it.id).find(waits);
     let rollout = waiting.unwrap_or_else(|| any_rollout(run));
-    let next = run.state.rollout_turns(rollout).and_then(|it| it.waiting.get_min().copied());
+    let next = run
+        .state
+        .rollout(rollout)
+        .and_then(|it| it.turns.as_ref())
+        .and_then(|it| it.waiting.get_min().copied());
     run.request(CommandBody::ReleaseTurn { rollout, node: next.unwrap_or_else(|| run.node_id()) });
 }
 
@@ -280,53 +306,55 @@ pub(super) fn call_back(run: &mut Run) {
     run.order(CommandBody::CallBack { rollout, node: run.node_id(), failure });
 }
 
-fn terms(run: &mut Run) -> Terms {
-    let mut terms =
-        Terms { reset: PARTS.into_iter().filter(|_| run.chance(15)).collect(), ..Terms::default() };
+fn add_options(run: &mut Run, body: &mut CommandBody) {
+    if let Some(order) = body.deployment_mut() {
+        order.reset = Reset(PARTS.into_iter().filter(|_| run.chance(15)).collect());
+        if run.chance(30) {
+            order.content = Content::of_image(Some(run.prepared_image()));
+        }
+        if run.chance(20) {
+            let value = "cd".repeat(32);
+            order.content.checksum =
+                Some(ImageChecksum::Digest { algorithm: HashAlgorithm::Sha256, value });
+        }
+        order.first_boot_warning = run.chance(15).then(|| "no user gets the keys".to_owned());
+        order.options.kexec = run.chance(30);
+    }
+    if let CommandBody::CreateRollout { spec, .. } = body {
+        spec.skips_allocated = run.chance(15);
+    }
+    let CommandBody::Order(order) = body else { return };
     if run.chance(30) {
-        terms.content = Content::of_image(Some(run.prepared_image()));
+        order.conditions.replaces = run.node().and_then(|node| Some(node.deployment.as_ref()?.id));
     }
-    if run.chance(20) {
-        let value = "cd".repeat(32);
-        terms.content.checksum =
-            Some(ImageChecksum::Digest { algorithm: HashAlgorithm::Sha256, value });
-    }
-    if run.chance(30) {
-        terms.replaces = run.node().and_then(|node| Some(node.deployment.as_ref()?.id));
-    }
-    terms.first_boot_warning = run.chance(15).then(|| "no user gets the keys".to_owned());
-    terms.own_nodes_only = run.chance(30);
-    terms.kexec = terms.own_nodes_only;
     if run.chance(15) {
         let own = run.node().and_then(|node| node.allocation).filter(|_| run.chance(50));
-        terms.allocation =
+        order.conditions.allocation =
             Some(own.map_or(AllocationCondition::Unallocated, AllocationCondition::Is));
     }
-    terms
 }
 
-/// An order with terms. Half of them are previewed first, and the node may change in between.
-pub(super) fn with_terms(run: &mut Run) {
-    let order = match run.rng.u32(..12) {
+/// An order with options. Half of them are previewed first, and the node may change in between.
+pub(super) fn with_options(run: &mut Run) {
+    let mut order = match run.rng.u32(..12) {
         0 => rollout_command(run),
         1 => allocation(run),
         2 => stage_command(run),
         3 => power_command(run),
         _ => provision_command(run),
     };
-    let terms = terms(run);
+    add_options(run, &mut order);
     if run.chance(50) {
-        run.order(bound(order, terms));
+        run.order(order);
         return;
     }
-    let facts = show_preview(run, &order, &terms);
-    let mut order = order;
+    let facts = show_preview(run, order.clone());
     match run.rng.u32(..10) {
         0 => super::nodes::update(run),
         1 | 2 => change_arguments(&mut order),
         _ => {}
     }
-    let order = with_facts(run, order, terms, facts);
+    let order = with_facts(run, order, facts);
     if run.chance(30) {
         super::nodes::update(run);
     }
@@ -335,13 +363,9 @@ pub(super) fn with_terms(run: &mut Run) {
     }
 }
 
-fn bound(order: CommandBody, terms: Terms) -> CommandBody {
-    CommandBody::WithTerms { order: Box::new(order), terms: Box::new(terms) }
-}
-
 /// Returns the facts, unless the order would be refused.
-pub(super) fn show_preview(run: &mut Run, order: &CommandBody, terms: &Terms) -> Option<String> {
-    let trial = run.command(Role::Operator, bound(order.clone(), terms.clone()));
+pub(super) fn show_preview(run: &mut Run, order: CommandBody) -> Option<String> {
+    let trial = run.command(Role::Operator, order).ok()?;
     let preview = preview(&run.state, &trial).ok()?;
     run.oracle.previews.show(&preview);
     Some(preview.facts)
@@ -350,20 +374,22 @@ pub(super) fn show_preview(run: &mut Run, order: &CommandBody, terms: &Terms) ->
 /// The command that a member makes of an order with these facts.
 pub(super) fn with_facts(
     run: &mut Run,
-    order: CommandBody,
-    mut terms: Terms,
+    mut body: CommandBody,
     facts: Option<String>,
 ) -> CommandBody {
-    if let Some(facts) = facts {
-        let trial = run.command(Role::Operator, bound(order.clone(), terms.clone()));
-        bind(&run.state, &trial, &facts, &mut terms);
+    if let (Some(facts), Ok(trial)) = (facts, run.command(Role::Operator, body.clone()))
+        && let CommandBody::Order(order) = &mut body
+    {
+        order.conditions.preview = Some(bind(&run.state, &trial, &facts));
     }
-    bound(order, terms)
+    body
 }
 
 /// The runbook of the order was edited.
 fn change_arguments(order: &mut CommandBody) {
-    if let CommandBody::Provision { verb: ProvisionVerb::Service(steps), .. } = order {
+    if let CommandBody::Order(order) = order
+        && let Action::Service(steps) = &mut order.action
+    {
         for step in steps.iter_mut().filter(|step| step.step.starts_with("raid.")) {
             step.args.insert("delete_existing".to_owned(), false.into());
         }

@@ -1,12 +1,11 @@
 //! The actions of several projects, and of an operator who hands machines from one to the next.
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::network::{Backend, Vif};
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, FieldChange, JsonMap, NodeSpec, PowerTarget, ProvisionState,
     RequestedStep,
 };
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::port::PortChange;
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::model::site::settings::SHARED_VLANS;
@@ -21,6 +20,8 @@ use super::resources::{name, tenant_vlan, wire_ports};
 use crate::search::fleet::{PORTS, SLOTS, Segment, TENANT_VLAN, bmc_address};
 use crate::search::oracle::isolation::{Isolation, configured};
 use crate::search::run::{Role, Run};
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 const OWNERS: [&str; 3] = ["site", "other-site", "red"];
 const LESSEES: [&str; 3] = ["", "red", "blue"];
@@ -65,17 +66,19 @@ pub(super) fn set_up(run: &mut Run) {
             name,
             spec: spec.into(),
             ports,
+            has_system: false,
+            has_automatic_lessee: false,
         });
         wire_ports(run);
-        for verb in [ProvisionVerb::Manage, ProvisionVerb::Provide] {
+        for verb in [Action::Manage, Action::Provide] {
             run.request(command(run, verb));
             run.finish();
         }
     }
 }
 
-fn command(run: &Run, verb: ProvisionVerb) -> CommandBody {
-    CommandBody::Provision { node: run.node_id(), expected_version: None, verb }
+fn command(run: &Run, verb: Action) -> CommandBody {
+    CommandBody::from(Order::new(run.node_id(), verb))
 }
 
 fn update(run: &mut Run, change: FieldChange) {
@@ -127,18 +130,18 @@ fn deployment(run: &mut Run) -> Box<DeploymentSpec> {
     Box::new(spec)
 }
 
-fn verb(run: &mut Run, state: ProvisionState) -> ProvisionVerb {
+fn verb(run: &mut Run, state: ProvisionState) -> Action {
+    use Action as Verb;
     use ProvisionState::{Active, Available, CleanFailed, DeployFailed, Manageable, Rescue};
-    use ProvisionVerb as Verb;
     let rescue = Verb::Rescue { password_hash: "hash".to_owned() };
     let service = Verb::Service(vec![step(run.pick(&["hold", "burnin_cpu", "reboot"]), 50)]);
     let choices = match state {
-        Available => vec![Verb::Deploy(deployment(run))],
-        Manageable => vec![Verb::Provide, Verb::Provide, Verb::Adopt(deployment(run))],
+        Available => vec![Verb::Deploy((*deployment(run)).into())],
+        Manageable => vec![Verb::Provide, Verb::Provide, Verb::Adopt((*deployment(run)).into())],
         CleanFailed => vec![Verb::Manage],
-        Active => vec![rescue, service, Verb::Rebuild(None), Verb::Undeploy],
+        Active => vec![rescue, service, Verb::Rebuild(DeployOrder::repeat()), Verb::Undeploy],
         Rescue => vec![Verb::Unrescue, Verb::Undeploy],
-        DeployFailed => vec![Verb::Abort, Verb::Rebuild(None), Verb::Undeploy],
+        DeployFailed => vec![Verb::Abort, Verb::Rebuild(DeployOrder::repeat()), Verb::Undeploy],
         _ => vec![Verb::Abort, Verb::Unhold, Verb::Unrescue, Verb::Undeploy, Verb::Manage],
     };
     run.pick(&choices)
@@ -157,7 +160,7 @@ fn project(run: &mut Run) -> Option<(Role, String)> {
 fn provision(run: &mut Run) {
     let Some((node, (role, project))) = run.node().zip(project(run)) else { return };
     let verb = verb(run, node.provision.state);
-    let adopts = matches!(verb, ProvisionVerb::Adopt(_));
+    let adopts = matches!(verb, Action::Adopt(_));
     let body = command(run, verb);
     if !adopts && run.chance(30) {
         run.request(body);
@@ -170,13 +173,7 @@ fn provision(run: &mut Run) {
 
 fn power(run: &mut Run) {
     let target = run.pick(&[PowerTarget::On, PowerTarget::Off, PowerTarget::Reboot]);
-    run.order(CommandBody::SetPower {
-        node: run.node_id(),
-        expected_version: None,
-        target,
-        limit_seconds: None,
-        boot_device: None,
-    });
+    run.order(CommandBody::from(Order::new(run.node_id(), Action::power(target))));
 }
 
 /// Gives an order, and runs a part of its plan.
@@ -187,7 +184,7 @@ fn advance(run: &mut Run) {
 
 fn abort_step(run: &mut Run) {
     advance(run);
-    run.request(command(run, ProvisionVerb::Abort));
+    run.request(command(run, Action::Abort));
 }
 
 fn fail_step(run: &mut Run) {
@@ -204,10 +201,9 @@ pub(super) fn hand_over(run: &mut Run) {
 }
 
 pub(super) fn lease_until_undeployed(run: &mut Run) {
-    let changes = vec![FieldChange::Lessee("red".to_owned())];
+    let changes = vec![FieldChange::Lessee("red".to_owned()), FieldChange::AutomaticLessee(true)];
     let body = CommandBody::UpdateNode { node: run.node_id(), expected_version: None, changes };
-    let terms = Terms { automatic_lessee: Some(true), ..Terms::default() };
-    run.request(body.with_terms(terms));
+    run.request(body);
 }
 
 /// The slot's machine was deployed after the backup. The operator adopts it, as the manual says.
@@ -233,9 +229,9 @@ fn adopt_after_restore(run: &mut Run) {
         return;
     }
     run.restore();
-    run.request(command(run, ProvisionVerb::Manage));
+    run.request(command(run, Action::Manage));
     let spec = DeploymentSpec { deploy_interface: DeployInterface::Noop, ..plain_deployment() };
-    let adopt = command(run, ProvisionVerb::Adopt(Box::new(spec)));
+    let adopt = command(run, Action::Adopt(spec.into()));
     run.request(adopt.clone());
     let machine = &mut run.machines[run.slot];
     machine.vlans = [vlan; PORTS];

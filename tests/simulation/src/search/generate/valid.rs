@@ -4,15 +4,16 @@
 use std::sync::Arc;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{FieldChange, Node, PowerTarget, ProvisionState};
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::order::Action;
 
 use super::nodes::ports;
 use super::orders::{show_preview, with_facts};
 use crate::invariants::Violation;
 use crate::search::fleet::{Running, SLOTS, bmc_address, machine_of};
 use crate::search::run::Run;
+use bessemer_domain::model::order::DeployOrder;
+use bessemer_domain::model::order::Order;
 
 const SUCCEEDS: &str = "valid_orders_succeed";
 const RETURNS: &str = "unwritten_systems_return";
@@ -24,10 +25,9 @@ impl Run {
     }
 
     /// Gives a verb, and works until the node is at rest. Returns whether it was accepted.
-    fn complete(&mut self, verb: ProvisionVerb) -> bool {
+    fn complete(&mut self, verb: Action) -> bool {
         let node = self.node_id();
-        let is_accepted =
-            self.request(CommandBody::Provision { node, expected_version: None, verb });
+        let is_accepted = self.request(CommandBody::from(Order::new(node, verb)));
         self.finish();
         is_accepted
     }
@@ -75,20 +75,20 @@ pub(super) fn recover(run: &mut Run) {
         return;
     };
     if node.provision.target.is_some() {
-        let is_accepted = run.complete(ProvisionVerb::Abort);
+        let is_accepted = run.complete(Action::Abort);
         run.require(is_accepted, SUCCEEDS, "a held plan cannot be aborted");
     }
     let Some(node) = run.node() else { return };
     let system = run.oracle.systems.on(machine).cloned();
     let (verb, goal) = match (node.provision.state, &node.deployment) {
-        (DeployFailed | Error, _) if system.is_some() => (ProvisionVerb::Abort, Active),
-        (ServiceFailed, _) => (ProvisionVerb::Abort, Active),
-        (Rescue | RescueFailed | UnrescueFailed, _) => (ProvisionVerb::Unrescue, Active),
-        (AdoptFailed, Some(it)) => (ProvisionVerb::Adopt(Box::new(it.asked())), Active),
-        (CleanFailed | InspectFailed, _) => (ProvisionVerb::Manage, Manageable),
+        (DeployFailed | Error, _) if system.is_some() => (Action::Abort, Active),
+        (ServiceFailed, _) => (Action::Abort, Active),
+        (Rescue | RescueFailed | UnrescueFailed, _) => (Action::Unrescue, Active),
+        (AdoptFailed, Some(it)) => (Action::Adopt(it.asked().into()), Active),
+        (CleanFailed | InspectFailed, _) => (Action::Manage, Manageable),
         _ => return,
     };
-    let is_adoption = matches!(verb, ProvisionVerb::Adopt(_));
+    let is_adoption = matches!(verb, Action::Adopt(_));
     let from = node.provision.state;
     // The node's settings may no longer suit the recorded deployment.
     if !run.complete(verb) && is_adoption {
@@ -121,13 +121,8 @@ pub(super) fn power_on(run: &mut Run) {
 }
 
 fn require_power_on(run: &mut Run, machine: usize, problem: &str) {
-    let is_accepted = run.request(CommandBody::SetPower {
-        node: run.node_id(),
-        expected_version: None,
-        target: PowerTarget::On,
-        limit_seconds: None,
-        boot_device: None,
-    });
+    let is_accepted =
+        run.request(CommandBody::from(Order::new(run.node_id(), Action::power(PowerTarget::On))));
     run.finish();
     run.require(is_accepted && run.machines[machine].running != Running::Off, SUCCEEDS, problem);
 }
@@ -137,16 +132,15 @@ pub(super) fn rebuild_after_digest(run: &mut Run) {
     let Some(node) = run.node().filter(|it| !run.state.is_observe_only(&it.spec)) else { return };
     let image = node.deployment.as_ref().and_then(|it| it.image.clone());
     let Some(image) = image.filter(|image| image.lacks_digest()) else { return };
-    let terms = |run: &Run| Terms {
-        content: run.node().map(|node| run.state.content_of(&node)).unwrap_or_default(),
-        ..Terms::default()
+    let rebuild = |run: &Run| {
+        let mut order = DeployOrder::repeat();
+        order.content = run.node().map(|node| run.state.content_of(&node)).unwrap_or_default();
+        CommandBody::from(Order::new(node.id, Action::Rebuild(order)))
     };
-    let verb = ProvisionVerb::Rebuild(None);
-    let order = CommandBody::Provision { node: node.id, expected_version: None, verb };
-    let facts @ Some(_) = show_preview(run, &order, &terms(run)) else { return };
+    let facts @ Some(_) = show_preview(run, rebuild(run)) else { return };
     let (digest, algorithm) = (image.id.clone(), image.raw_hash_algo);
     run.report(CommandBody::RecordImageDigest { image: image.id, algorithm, digest });
-    let order = with_facts(run, order, terms(run), facts);
+    let order = with_facts(run, rebuild(run), facts);
     let is_accepted = run.request(order);
     run.require(is_accepted, SUCCEEDS, "a late digest makes a preview invalid");
 }

@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Node, ProvisionState, Trigger,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
 
 use super::systems::writes;
 use crate::invariants::{Verdict, Violation};
 use crate::search::run::Nodes;
+use bessemer_domain::model::order::Order;
 
 #[derive(Debug)]
 struct Parts {
@@ -40,8 +41,8 @@ impl Inheritance {
         events: &[SealedEvent],
         (before, after): (&Nodes, &State),
     ) -> Verdict {
-        if let CommandBody::Provision { node, verb: ProvisionVerb::Deploy(_), .. } = body.order()
-            && body.terms().is_some_and(|terms| !terms.reset.is_empty())
+        if let Some(Order { node, action: Action::Deploy(order), .. }) = body.order()
+            && !order.reset.0.is_empty()
         {
             self.kept.remove(node);
         }
@@ -91,12 +92,11 @@ impl Inheritance {
     }
 
     fn check_rebuild(&mut self, body: &CommandBody, before: &Nodes, after: &State) -> Verdict {
-        let CommandBody::Provision { node, verb: ProvisionVerb::Rebuild(request), .. } =
-            body.order()
-        else {
+        let Some(Order { node, action: Action::Rebuild(order), .. }) = body.order() else {
             return Ok(());
         };
-        if body.terms().is_some_and(|terms| !terms.reset.is_empty()) {
+        let request = (!order.is_repeat).then_some(&order.spec);
+        if !order.reset.0.is_empty() {
             self.kept.remove(node);
         }
         let new = after.node(*node).and_then(|it| it.deployment.as_ref()).map(|it| it.asked());

@@ -12,11 +12,11 @@ mod systems;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{CommandId, NodeId};
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Node, PlanKind, ProvisionState, Step, Trigger,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::model::order::Part;
 use bessemer_domain::queries::effects::Effect;
 use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
@@ -30,6 +30,7 @@ use super::run::Nodes;
 use crate::invariants::allocations_are_whole::AllocationsAreWhole;
 use crate::invariants::waiting_is_explained::WaitingIsExplained;
 use crate::invariants::{Verdict, Violation};
+use bessemer_domain::model::order::Order;
 
 #[derive(Debug, Default)]
 pub(super) struct Oracle {
@@ -185,26 +186,17 @@ impl Oracle {
     }
 
     fn note_order(&mut self, body: &CommandBody, before: &Nodes, after: &State, all: &[Machine]) {
-        let (order, resets_disk) = match body {
-            CommandBody::WithTerms { order, terms } => {
-                (&**order, terms.reset.contains(&Part::RootDisk))
-            }
-            order => (order, false),
-        };
-        let (id, spec) = match order {
-            CommandBody::Provision { node, verb, .. } => match verb {
-                ProvisionVerb::Deploy(spec) => (*node, Some(&**spec)),
-                ProvisionVerb::Rebuild(spec) => (*node, spec.as_deref()),
-                ProvisionVerb::Provide
-                | ProvisionVerb::Clean(_)
-                | ProvisionVerb::Undeploy
-                | ProvisionVerb::Service(_) => (*node, None),
-                _ => return,
-            },
-            CommandBody::ProvideAndDeploy { node, spec, .. }
-            | CommandBody::StageImage { node, spec, .. } => (*node, Some(&**spec)),
+        let Some(Order { node: id, action, .. }) = body.order().cloned() else { return };
+        let order = match &action {
+            Action::Deploy(order)
+            | Action::Rebuild(order)
+            | Action::ProvideAndDeploy(order)
+            | Action::Stage(order) => Some(order),
+            Action::Provide | Action::Clean(_) | Action::Undeploy | Action::Service(_) => None,
             _ => return,
         };
+        let spec = order.filter(|order| !order.is_repeat).map(|order| &order.spec);
+        let resets_disk = order.is_some_and(|order| !order.reset.keeps(Part::RootDisk));
         self.ordered.insert(id);
         self.rebuild_disks.remove(&id);
         let Some((old, new)) = before.node(id).zip(after.node(id)) else { return };
@@ -213,8 +205,7 @@ impl Oracle {
             let problem = "the deployment has another image than the order";
             self.require(recorded == source(spec), "deployed_as_asked", new, problem);
         }
-        let is_rebuild =
-            matches!(order, CommandBody::Provision { verb: ProvisionVerb::Rebuild(_), .. });
+        let is_rebuild = matches!(action, Action::Rebuild(_));
         // Steps may make new volumes, and hints may name another disk.
         let is_plain = spec.is_none_or(|it| it.root_device.is_empty())
             && new.deployment.as_ref().is_some_and(|it| it.spec.deploy_steps.is_empty());

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{CommandId, NodeId};
 use bessemer_domain::model::node::{
     BootMode, DeploymentSpec, Node, PlanKind, ProvisionState, Step, Trigger, Verb,
 };
+use bessemer_domain::model::order::Action;
 use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
 
 use crate::invariants::{Verdict, Violation};
@@ -143,7 +143,7 @@ impl Systems {
         (before, after): (&Nodes, &State),
         machines: &[Machine],
     ) {
-        self.note_order(body.order(), events, after);
+        self.note_order(body, events, after);
         for event in events {
             let Subject::Node(id) = event.record.subject else { continue };
             let Some((old, new)) = before.node(id).zip(after.node(id)) else { continue };
@@ -224,26 +224,30 @@ impl Systems {
                 && state.node(*node).and_then(|it| it.plan.as_ref()).map(|plan| plan.id)
                     == Some(rollout.deployment_of(*node))
             {
-                note(*node, rollout.spec.verb, Some(&rollout.spec.deployment));
+                note(*node, rollout.spec.verb(), rollout.spec.order().map(|it| &it.spec));
             }
         }
         match body {
-            CommandBody::Provision { node, verb, .. } => match verb {
-                ProvisionVerb::Rebuild(spec) => note(*node, Verb::Rebuild, spec.as_deref()),
-                ProvisionVerb::Undeploy => note(*node, Verb::Undeploy, None),
-                ProvisionVerb::Service(_) => note(*node, Verb::Service, None),
-                ProvisionVerb::Rescue { .. } => note(*node, Verb::Rescue, None),
-                ProvisionVerb::Unrescue => note(*node, Verb::Unrescue, None),
-                ProvisionVerb::Abort => note(*node, Verb::Abort, None),
-                ProvisionVerb::Deploy(_) => note(*node, Verb::Deploy, None),
-                ProvisionVerb::Adopt(_) => note(*node, Verb::Adopt, None),
-                ProvisionVerb::Unhold => {}
-                _ => note(*node, Verb::Manage, None),
+            CommandBody::Order(order) => match &order.action {
+                Action::Rebuild(it) => {
+                    note(order.node, Verb::Rebuild, (!it.is_repeat).then_some(&it.spec))
+                }
+                Action::ProvideAndDeploy(_) | Action::Stage(_) => {
+                    note(order.node, Verb::Deploy, None)
+                }
+                Action::Power { .. } => drop(self.power_orders.insert(order.node)),
+                Action::Management(_) => {}
+                Action::Undeploy => note(order.node, Verb::Undeploy, None),
+                Action::Service(_) => note(order.node, Verb::Service, None),
+                Action::Rescue { .. } => note(order.node, Verb::Rescue, None),
+                Action::Unrescue => note(order.node, Verb::Unrescue, None),
+                Action::Abort => note(order.node, Verb::Abort, None),
+                Action::Deploy(_) => note(order.node, Verb::Deploy, None),
+                Action::Adopt(_) => note(order.node, Verb::Adopt, None),
+                Action::Unhold => {}
+                _ => note(order.node, Verb::Manage, None),
             },
-            CommandBody::ProvideAndDeploy { node, .. } | CommandBody::StageImage { node, .. } => {
-                note(*node, Verb::Deploy, None);
-            }
-            CommandBody::SetPower { node, .. } | CommandBody::SyncPower { node, .. } => {
+            CommandBody::SyncPower { node, .. } => {
                 self.power_orders.insert(*node);
             }
             CommandBody::AcceptMachine { node, force: true, .. } => {

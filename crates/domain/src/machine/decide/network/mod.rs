@@ -14,6 +14,7 @@ use crate::model::Problem;
 use crate::model::ids::{CommandId, NodeId};
 use crate::model::network::{Backend, Binding, Move, Network, Placement, Reset, Switchport};
 use crate::model::node::{Node, Plan, PlanKind, PowerTarget, ProvisionState};
+use crate::model::order::Action;
 
 pub(super) use self::edits::{check_delete, check_edits, detach_vifs};
 pub(super) use self::vif::{attach, detach};
@@ -231,7 +232,7 @@ impl State {
         nodes: BTreeSet<NodeId>,
         events: &mut Vec<SealedEvent>,
     ) {
-        let has_request = matches!(command.body.order(), crate::machine::CommandBody::SetPower { target, .. } if *target != PowerTarget::Nmi);
+        let has_request = matches!(command.body.action(), Some(Action::Power { target, .. }) if *target != PowerTarget::Nmi);
         for id in nodes {
             if let Some(event) =
                 self.node(id).and_then(|it| correct(self, command.id, it, has_request))

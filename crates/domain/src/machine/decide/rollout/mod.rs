@@ -15,13 +15,13 @@ use super::guards::known;
 use super::{conductor, occupant, operation, provision};
 use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, schedule, stages};
 use crate::machine::{Command, Event, State, Subject};
+use crate::machine::{RecordedBinding, RecordedRollout};
 use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId, RolloutId};
 use crate::model::node::{Node, Verb};
-use crate::model::operation::OperationKind;
-use crate::model::order::Terms;
+use crate::model::order::{Action, AllocationCondition, DeployOrder, Order};
 use crate::model::rollout::{
-    HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
-    Standing,
+    HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutOptions, RolloutPlan, RolloutSpec,
+    RolloutVerb, RolloutWork, Stage, Standing,
 };
 use crate::model::{Cause, ErrorKind, Invalid, RequestError};
 
@@ -32,9 +32,9 @@ pub(super) fn create(
     state: &State,
     id: RolloutId,
     spec: &RolloutSpec,
+    options: &RolloutOptions,
     nodes: &[NodeId],
     image_bytes: Option<u64>,
-    terms: &Terms,
 ) -> Decision {
     let taken = |field: &str, value: String, holder: String| ErrorKind::AlreadyExists {
         field: field.to_owned(),
@@ -55,15 +55,20 @@ pub(super) fn create(
         )
         .into());
     }
-    let plan = plan(state, spec, nodes, image_bytes, terms)?;
+    let plan = plan(state, spec, options, nodes, image_bytes)?;
     plan.check_not_empty()?;
-    let scheduled = terms.rollout.as_ref().map(|options| Event::RolloutScheduled {
-        schedule: Arc::new(schedule::of(state, spec, options, &plan.nodes)),
-    });
-    let (spec, plan) = (Box::new(spec.clone()), Box::new(plan));
-    let mut events = vec![(Subject::Rollout(id), Event::RolloutCreated { spec, plan })];
-    events.extend(scheduled.map(|event| (Subject::Rollout(id), event)));
+    let schedule = schedule::of(state, spec, options, &plan.nodes);
+    let created =
+        Event::RolloutCreated { spec: Box::new(RecordedRollout::of(spec)), plan: Box::new(plan) };
+    let mut events = vec![(Subject::Rollout(id), created)];
+    if let Some(schedule) = schedule.map(Arc::new) {
+        events.push((Subject::Rollout(id), Event::RolloutScheduled { schedule }));
+    }
     events.extend(forgotten(state));
+    let terms = Box::new(RecordedBinding::of(spec));
+    if *terms != RecordedBinding::default() {
+        events.push((Subject::Rollout(id), Event::RolloutTermsRecorded { terms }));
+    }
     Ok(events)
 }
 
@@ -83,12 +88,12 @@ fn forgotten(state: &State) -> impl Iterator<Item = (Subject, Event)> {
 pub(crate) fn plan(
     state: &State,
     spec: &RolloutSpec,
+    options: &RolloutOptions,
     nodes: &[NodeId],
     image_bytes: Option<u64>,
-    terms: &Terms,
 ) -> Result<RolloutPlan, RequestError> {
-    check_request(spec, terms).map_err(|invalid| invalid.under("spec"))?;
-    let runbooks = terms.rollout.as_deref().filter(|_| spec.runs_runbooks()).map(Runbooks::new);
+    check_request(spec, options).map_err(|invalid| invalid.under("spec"))?;
+    let runbooks = Runbooks::new(options);
     if nodes.len() > NODES_MAX {
         let reason = format!("are more than {NODES_MAX}");
         return Err(Invalid::new("nodes", &nodes.len().to_string(), reason).into());
@@ -107,21 +112,19 @@ pub(crate) fn plan(
         if state.is_held(node.id) {
             return Err("is held since a restore".to_owned());
         }
-        state.check_allocation(node, terms).map_err(|it| it.to_string())?;
-        check_selected(state, node, terms)?;
-        if let Some(runbooks) = &runbooks {
-            return runbooks.check(state, node);
-        }
-        provision::check_no_system(state, node, spec.verb)?;
-        if spec.verb == Verb::Rebuild {
-            let terms = super::tenure::terms_of_rebuild(state, node, Some(&spec.deployment), terms);
-            state.check_same_tenant(node, &terms).map_err(|it| stored_text(&it))?;
+        let allocation = spec.skips_allocated.then_some(AllocationCondition::Unallocated);
+        state.check_allocation(node, allocation).map_err(|unmet| unmet.to_string())?;
+        check_selected(state, node, spec)?;
+        let Some(order) = spec.order() else { return runbooks.check(state, node) };
+        provision::check_no_system(state, node, spec.verb())?;
+        if let RolloutWork::Rebuild(order) = &spec.work {
+            check_tenant(state, node, order).map_err(|refused| stored_text(&refused))?;
         }
         let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
             Some(reason) => Err(reason),
-            None => provision::check_turn(state, node, spec.verb, &spec.deployment)
-                .map_err(|it| stored_text(&it)),
+            None => provision::check_turn(state, node, spec.verb(), &order.spec)
+                .map_err(|refused| stored_text(&refused)),
         }
     };
     let mut seen = BTreeSet::new();
@@ -134,10 +137,10 @@ pub(crate) fn plan(
     }
     // A canary should try every image, and a failed machine takes its place in a limit before a
     // healthy one is put at risk.
-    if let Some(options) = &terms.rollout {
+    if *options != RolloutOptions::default() {
         plan.nodes.sort_by_cached_key(|id| {
             let node = state.node(*id)?;
-            let images = runbooks.as_ref().map(|it| it.images_needed(state, node));
+            let images = runbooks.images_needed(state, node);
             let is_down = node.provision.state.is_failure() && !options.key_limits.is_empty();
             Some(Reverse((images, is_down)))
         });
@@ -145,20 +148,55 @@ pub(crate) fn plan(
     Ok(plan)
 }
 
-fn check_selected(state: &State, node: &Node, terms: &Terms) -> Result<(), &'static str> {
-    let set_aside = terms.selection.and_then(|it| state.set_aside(node, it.includes_protected));
-    set_aside.map_or(Ok(()), |it| Err(it.1))
+/// Refuses to rebuild a node for another tenant than its system's.
+fn check_tenant(state: &State, node: &Node, order: &DeployOrder) -> Result<(), RequestError> {
+    if !state.has_changed_hands(node) {
+        return state.check_same_tenant(node, None);
+    }
+    let mut order = Box::new(order.clone());
+    // An order that cannot be completed counts as inheriting everything, and fails in its turn.
+    state.complete_rebuild(node, None, &mut order).ok();
+    state.check_same_tenant(node, state.labels_of(node, None, &Action::Rebuild(order)).as_ref())
 }
 
-fn check_request(spec: &RolloutSpec, terms: &Terms) -> Result<(), Invalid> {
-    terms.rollout.iter().try_for_each(|options| options.check())?;
-    if terms.rollout.as_ref().is_none_or(|options| options.runbooks.is_empty()) {
-        return spec.check();
+fn check_selected(state: &State, node: &Node, spec: &RolloutSpec) -> Result<(), &'static str> {
+    let Some(selection) = spec.selection else { return Ok(()) };
+    match state.set_aside(node, selection.includes_protected) {
+        Some((_, reason)) => Err(reason),
+        None => Ok(()),
     }
-    if !spec.runs_runbooks() {
-        return Err(Invalid::new("verb", spec.verb.as_str(), "does not run runbooks"));
+}
+
+fn check_request(spec: &RolloutSpec, options: &RolloutOptions) -> Result<(), Invalid> {
+    options.check()?;
+    match (spec.runs_runbooks(), options.runbooks.is_empty()) {
+        (true, true) => Err(Invalid::new("runbooks", "", "is required")),
+        (false, false) => Err(Invalid::new("verb", spec.verb().as_str(), "does not run runbooks")),
+        (true, false) | (false, true) => spec.check(),
     }
-    spec.check_limits()
+}
+
+/// The content that the first node of a rollout resolves applies to all of its nodes.
+pub(super) fn resolved_content(
+    state: &State,
+    events: &[(Subject, Event)],
+) -> Vec<(Subject, Event)> {
+    let mut recorded = Vec::new();
+    for event in events {
+        if let (Subject::Node(id), Event::StepCompleted { result, .. }) = event
+            && let Some(node) = state.node(*id)
+            && let Some(rollout) = state.rollout_of(node)
+            && let Some(order) = rollout.spec.order()
+        {
+            let mut terms = Box::new(RecordedBinding::of(&rollout.spec));
+            terms.content.learn(node, result);
+            if terms.content != order.content {
+                recorded
+                    .push((Subject::Rollout(rollout.id), Event::RolloutTermsRecorded { terms }));
+            }
+        }
+    }
+    recorded
 }
 
 pub(super) fn steer(
@@ -250,7 +288,7 @@ pub(crate) fn follow(
     node: Option<NodeId>,
 ) -> Vec<(Subject, Event)> {
     let of = |event| (Subject::Rollout(rollout.id), event);
-    let turns = state.rollout_turns(rollout.id);
+    let turns = rollout.turns.as_ref();
     if let Some(node) = node.filter(|node| rollout.in_flight.contains(node)) {
         let ended = |end: Result<(), String>| Event::RolloutNodeEnded { node, failure: end.err() };
         let end = match turns.and_then(|it| it.schedule.runbook_of(node)) {
@@ -280,10 +318,10 @@ pub(crate) fn follow(
 
 /// Starts a node's turn, under the same rules as any other order.
 fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> {
-    let terms = state.rollout_terms.get(&rollout.id).cloned().unwrap_or_default();
-    if let Some(runbook) = state.rollout_turns(rollout.id).and_then(|it| it.schedule.runbook_of(id))
-    {
-        if let Some(Err(reason)) = state.node(id).map(|it| check_selected(state, it, &terms)) {
+    let schedule = rollout.turns.as_ref().map(|turns| &turns.schedule);
+    if let Some(runbook) = schedule.and_then(|schedule| schedule.runbook_of(id)) {
+        if let Some(Err(reason)) = state.node(id).map(|it| check_selected(state, it, &rollout.spec))
+        {
             let skipped = Event::RolloutNodeSkipped { node: id, reason: reason.to_owned() };
             return vec![(Subject::Rollout(rollout.id), skipped)];
         }
@@ -298,7 +336,9 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
     let mut events = vec![(Subject::Rollout(rollout.id), Event::RolloutNodeBegun { node: id })];
     let is_canary = rollout.succeeded() < rollout.spec.limits.canary as usize;
     let origin = (rollout.deployment_of(id), rollout.id);
-    match turn(state, origin, &rollout.spec, &terms, id, is_canary && rollout.pending() > 1) {
+    let has_key_limits = schedule.is_some_and(|schedule| !schedule.options.key_limits.is_empty());
+    let tests_boot = is_canary && rollout.pending() > 1;
+    match turn(state, origin, &rollout.spec, id, has_key_limits, tests_boot) {
         Ok(mut asked) => {
             if is_canary {
                 super::kexec::mark_canary(&mut asked);
@@ -320,31 +360,37 @@ pub(crate) fn turn(
     state: &State,
     origin: (PlanId, RolloutId),
     spec: &RolloutSpec,
-    terms: &Terms,
     id: NodeId,
+    has_key_limits: bool,
     is_canary: bool,
 ) -> Decision {
-    let RolloutSpec { verb, deployment, .. } = spec;
-    let node = known(state, id)?;
-    let rebuild = super::tenure::terms_of_rebuild(state, node, Some(deployment), terms);
-    let terms = if *verb == Verb::Rebuild { &rebuild } else { terms };
+    let (node, verb) = (known(state, id)?, spec.verb());
+    let Some(order) = spec.order() else { return Ok(Vec::new()) };
+    provision::check_turn(state, node, verb, &order.spec)?;
+    let mut order = Box::new(order.clone());
+    if order.options.node_network_data {
+        let drive = order.spec.config_drive.get_or_insert_default();
+        drive.network_data = Some(node.own_network_data()?);
+    }
+    if verb == Verb::Rebuild {
+        state.complete_rebuild(node, None, &mut order)?;
+    }
     let awaits_boot = is_canary && canary::awaits_boot(state, spec, node);
-    let mut events =
-        provision::deploy_in_turn(state, origin.0, node, *verb, deployment, terms, awaits_boot)?;
-    // A limit for racks counts the machines that are down.
-    let has_limits = terms.rollout.as_ref().is_some_and(|it| !it.key_limits.is_empty());
-    for event in events.iter_mut().filter(|_| has_limits && *verb == Verb::Rebuild) {
+    let mut events = provision::deploy_in_turn(state, origin.0, node, verb, &order, awaits_boot)?;
+    for event in &mut events {
+        // A limit for racks counts the machines that are down.
         if let Event::PlanStarted { plan } = event
-            && plan.steps.iter().any(|it| it.step.boots_instance())
+            && has_key_limits
+            && verb == Verb::Rebuild
+            && plan.steps.iter().any(|planned| planned.step.boots_instance())
         {
             runbook::add_wait(spec, node, plan);
         }
     }
-    events.extend(super::tenure::renewed_allocation(state, node, terms));
-    let events = events.into_iter().map(|event| (Subject::Node(id), event)).collect();
-    let mut events = super::terms::apply(state, terms, events)?;
-    let kind = OperationKind::Provision(*verb);
-    operation::start(state, id, (origin.0, Some(origin.1)), kind, terms, &mut events);
+    let mut events = events.into_iter().map(|event| (Subject::Node(id), event)).collect();
+    super::order::bind_deployment(state, node, &order, &mut events);
+    let action = if verb == Verb::Rebuild { Action::Rebuild(order) } else { Action::Deploy(order) };
+    operation::start_for_turn(state, &Order::new(id, action), origin, &mut events);
     Ok(events)
 }
 

@@ -14,7 +14,7 @@
 use super::stored_text;
 use crate::machine::decide::decision::Decision;
 use crate::machine::decide::{operation, provision};
-use crate::machine::{Command, CommandBody, Event, ProvisionVerb, State, Subject};
+use crate::machine::{Command, Event, State, Subject};
 use crate::model::baseline::{Baseline, Drift};
 use crate::model::ids::{NodeId, PlanId, RolloutId};
 use crate::model::json::JsonMap;
@@ -23,8 +23,7 @@ use crate::model::node::{
     StepStatus, Trigger, Verb,
 };
 use crate::model::observation::NOT_VERIFIED;
-use crate::model::operation::OperationKind;
-use crate::model::order::Terms;
+use crate::model::order::{Action, Order};
 use crate::model::rollout::{NO_DRIFT, Rollout, RolloutOptions, RolloutSpec};
 use crate::model::template::TemplateSpec;
 
@@ -147,9 +146,15 @@ pub(crate) fn order(
         priority: 1,
         limit_seconds: None,
     }));
+    let action = match verb == Verb::Service {
+        true => Action::Service(steps),
+        false => Action::Clean(steps.into_iter().map(Step::asked_for).collect()),
+    };
+    let order = Order::new(node.id, action);
+    let command = Command::new(id, "", state.now(), order.clone().into());
     let events = match verb == Verb::Service {
-        true => decide_verb(state, id, node, ProvisionVerb::Service(steps)),
-        false => clean(state, id, node, steps),
+        true => provision::decide(state, &command, node, &order.action),
+        false => clean(state, &command, node, &order.action),
     };
     let mut events = events.map_err(|it| stored_text(&it))?;
     for (_, event) in events.iter_mut().filter(|_| verb == Verb::Service) {
@@ -157,25 +162,17 @@ pub(crate) fn order(
             add_wait(spec, node, plan);
         }
     }
-    let kind = OperationKind::Provision(verb);
-    operation::start(state, node.id, (id, Some(rollout)), kind, &Terms::default(), &mut events);
+    operation::start_for_turn(state, &order, (id, rollout), &mut events);
     Ok(events)
 }
 
-fn decide_verb(state: &State, id: PlanId, node: &Node, verb: ProvisionVerb) -> Decision {
-    let body = CommandBody::Provision { node: node.id, expected_version: None, verb: verb.clone() };
-    let command = Command::new(id, "", state.now(), body);
-    provision::decide(state, &command, node, &verb, &Terms::default())
-}
-
 /// A manual cleaning whose target is the state that the node has now.
-fn clean(state: &State, id: PlanId, node: &Node, steps: Vec<RequestedStep>) -> Decision {
-    let steps = steps.into_iter().map(Step::asked_for).collect();
+fn clean(state: &State, command: &Command, node: &Node, action: &Action) -> Decision {
     let from = node.provision.state;
     let to = ProvisionState::Manageable;
     let managed =
         Node { provision: Provision { state: to, ..node.provision.clone() }, ..node.clone() };
-    let mut events = decide_verb(state, id, &managed, ProvisionVerb::Clean(steps))?;
+    let mut events = provision::decide(state, command, &managed, action)?;
     if from != to {
         for (_, event) in &mut events {
             if let Event::ProvisionStateChanged { target, .. } = event {

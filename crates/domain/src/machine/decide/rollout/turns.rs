@@ -19,7 +19,7 @@ fn stage_of(state: &State, rollout: &Rollout, node: NodeId) -> Result<Stage, Inv
 /// A release before the node's turn, or while the rollout is paused, applies when the turn comes.
 pub(crate) fn release(state: &State, id: RolloutId, node: NodeId) -> Decision {
     let rollout = known_rollout(state, id)?;
-    let turns = state.rollout_turns(id).filter(|it| it.schedule.options.waits_for_release);
+    let turns = rollout.turns.as_ref().filter(|it| it.schedule.options.waits_for_release);
     let turns = turns
         .ok_or_else(|| Invalid::new("rollout", &rollout.label(), "does not wait for releases"))?;
     if stage_of(state, rollout, node)? != Stage::Pending || turns.released.contains(&node) {
@@ -42,7 +42,7 @@ pub(crate) fn skip(state: &State, id: RolloutId, node: NodeId, reason: &str) -> 
     let event = match stage_of(state, rollout, node)? {
         Stage::Pending => Some(Event::RolloutNodeSkipped { node, reason }),
         Stage::Failed => {
-            let counts = state.rollout_turns(id).is_some_and(|it| !it.dismissed.contains(&node));
+            let counts = rollout.turns.as_ref().is_some_and(|it| !it.dismissed.contains(&node));
             counts.then_some(Event::RolloutNodeDismissed { node, reason })
         }
         Stage::Skipped => None,

@@ -2,40 +2,41 @@
 
 use super::hand_over::{event, transfers};
 use super::{Effects, Events, of_node};
-use crate::machine::{CommandBody, Event, ProvisionVerb, State, Subject};
+use crate::machine::{CommandBody, Event, State, Subject};
 use crate::model::Invalid;
-use crate::model::node::{Node, NodeSpec, Verb};
-use crate::model::order::Terms;
+use crate::model::node::{FieldChange, Node, NodeSpec, Verb};
+use crate::model::order::Action;
 use crate::model::site::settings::AUTOMATIC_LESSEE;
 use crate::model::tenure::{Item, Tenure};
 
 /// The longest name of a lessee, as in Ironic.
 const NAME_BYTES_MAX: usize = 255;
 
-fn is_deploy(body: &CommandBody) -> bool {
-    matches!(body.order(), CommandBody::Provision { verb: ProvisionVerb::Deploy(_), .. })
-}
-
 /// A `project_id` may be left over, so it says nothing about any other order.
 pub(super) fn deploys_instance(body: &CommandBody) -> bool {
-    is_deploy(body) && body.terms().is_none_or(|it| it.automatic_lessee != Some(false))
+    matches!(body.action(), Some(Action::Deploy(order)) if order.is_instance)
 }
 
 /// Records the caller's statement about the lessee of a new or updated node.
-pub(super) fn mark(state: &State, body: &CommandBody, terms: &Terms) -> Result<Events, Invalid> {
-    let Some(is_automatic) = terms.automatic_lessee.filter(|_| !is_deploy(body)) else {
-        return Ok(Vec::new());
-    };
-    let (id, lessee) = if let CommandBody::CreateNode { node, spec, .. } = body {
-        (*node, spec.lessee.clone())
-    } else if let CommandBody::UpdateNode { node, changes, .. } = body
-        && let Some(node) = state.node(*node)
-    {
-        let mut spec = NodeSpec::clone(&node.spec);
-        changes.iter().for_each(|it| it.apply(&mut None, &mut spec));
-        (node.id, spec.lessee)
-    } else {
-        return Err(Invalid::new("automatic_lessee", "", "applies only to a new or updated node"));
+#[expect(clippy::wildcard_enum_match_arm, reason = "other commands make no such statement")]
+pub(super) fn mark(state: &State, body: &CommandBody) -> Result<Events, Invalid> {
+    let (id, lessee, is_automatic) = match body {
+        CommandBody::CreateNode { node, spec, has_automatic_lessee: true, .. } => {
+            (*node, spec.lessee.clone(), true)
+        }
+        CommandBody::UpdateNode { node, changes, .. } => {
+            let stated = changes.iter().rev().find_map(|change| match change {
+                FieldChange::AutomaticLessee(is_automatic) => Some(*is_automatic),
+                _ => None,
+            });
+            let (Some(node), Some(is_automatic)) = (state.node(*node), stated) else {
+                return Ok(Vec::new());
+            };
+            let mut spec = NodeSpec::clone(&node.spec);
+            changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
+            (node.id, spec.lessee, is_automatic)
+        }
+        _ => return Ok(Vec::new()),
     };
     if is_automatic && lessee.is_empty() {
         return Err(Invalid::new("automatic_lessee", "true", "needs a lessee; set one"));

@@ -21,7 +21,6 @@ use crate::model::Invalid;
 use crate::model::allocation::AllocationSpec;
 use crate::model::ids::{CommandId, NodeId};
 use crate::model::node::{Node, NodeSpec, ProvisionState};
-use crate::model::order::Terms;
 use crate::model::tenure::{Item, Party, Tenure, Transfer};
 
 /// The transfers that give each tenure of each item to its `heir`. The data on the disks goes with
@@ -102,7 +101,7 @@ pub(in crate::machine::decide) fn decide(
     nodes: &[NodeId],
     owner: Option<&str>,
     lessee: Option<&str>,
-    terms: &Terms,
+    project: Option<&str>,
 ) -> Decision {
     let mut events = Vec::new();
     for id in BTreeSet::from_iter(nodes) {
@@ -115,7 +114,7 @@ pub(in crate::machine::decide) fn decide(
         check_no_third_system(state, node, &spec)?;
         // A command that only repeats the owner of a leased node gives its lessee nothing.
         if lessee.is_some() || spec.lessee.is_empty() || spec.owner != node.spec.owner {
-            events.extend(explicit(state, node, spec, terms.project.as_deref()));
+            events.extend(explicit(state, node, spec, project));
         }
     }
     Ok(events)

@@ -5,15 +5,13 @@ pub(super) mod hand_over;
 mod sweep;
 mod writes;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::machine::rules::tenancy::Derivation;
-use crate::machine::{CommandBody, Event, ProvisionVerb, State, Subject};
+use crate::machine::{Command, CommandBody, Event, State, Subject};
 use crate::model::RequestError;
 use crate::model::ids::NodeId;
-use crate::model::node::{DeploymentSpec, Node, PlanKind, ProvisionState, Trigger, Verb};
-use crate::model::order::{AllocationCondition, Terms};
+use crate::model::node::{Node, PlanKind, ProvisionState, Trigger, Verb};
+use crate::model::order::{AllocationCondition, Order};
 use crate::model::tenure::{Item, Tenure};
 
 type Events = Vec<(Subject, Event)>;
@@ -86,16 +84,17 @@ fn of_node(node: &Node, events: impl IntoIterator<Item = Event>) -> Events {
 /// Adds the hand-overs and the labels that a command's events bring.
 pub(super) fn complete(
     state: &State,
-    body: &CommandBody,
-    terms: &Terms,
+    command: &Command,
     events: &mut Events,
 ) -> Result<(), RequestError> {
+    let body = &command.body;
+    let project = writing_project(command);
     let mut added = Vec::new();
     for (subject, event) in events.iter() {
         let Subject::Node(id) = subject else { continue };
         let Some(node) = state.node(*id) else { continue };
         // The project may have lost the node since the member checked its request.
-        if terms.project.as_ref().is_some_and(|it| !Tenure::of(&node.spec).admits(it)) {
+        if project.is_some_and(|project| !Tenure::of(&node.spec).admits(project)) {
             return Err(RequestError::not_found("node", &id.to_string()));
         }
         if let Event::NodeUpdated { spec, .. } = event
@@ -103,13 +102,11 @@ pub(super) fn complete(
         {
             added.extend(of_node(node, hand_over::implied(state, node, spec)));
         }
-        if matches!(event, Event::DeploymentRequested { .. }) {
-            added.extend(of_node(node, renewed_allocation(state, node, terms)));
+        if let (Event::DeploymentRequested { .. }, Some(order)) = (event, body.order()) {
+            added.extend(of_node(node, renewed_allocation(state, node, order)));
         }
     }
-    if !terms.keeps_labels {
-        added.extend(writes::labels(state, body, terms, events));
-    }
+    added.extend(writes::labels(state, body, project, events));
     // The outcome of a command names the subject of its first event.
     if let CommandBody::UpdatePort { port, .. } = body
         && let Some(port) =
@@ -118,52 +115,27 @@ pub(super) fn complete(
         events
             .push((Subject::Port(port.id), Event::PortUpdated { spec: port.spec.clone().into() }));
     }
-    added.extend(automatic::mark(state, body, terms)?);
+    added.extend(automatic::mark(state, body)?);
     events.extend(added);
     Ok(())
 }
 
 /// An allocation without an owner belongs to the tenure of the order that deploys for it.
-pub(super) fn renewed_allocation(state: &State, node: &Node, terms: &Terms) -> Option<Event> {
-    let AllocationCondition::Is(id) = terms.allocation? else { return None };
+fn renewed_allocation(state: &State, node: &Node, order: &Order) -> Option<Event> {
+    let AllocationCondition::Is(id) = order.conditions.allocation? else { return None };
     let current = Tenure::of(&node.spec);
     let is_older = !state.label(node, &Item::Allocation).belongs_to(&current);
     (is_older && state.allocation(id)?.spec.owner.is_empty())
         .then(|| Event::NodeLabelled { items: vec![Item::Allocation], tenure: Some(current) })
 }
 
-/// The terms of a command, with the label of a rebuild.
-pub(super) fn terms_of<'a>(state: &State, body: &CommandBody, terms: &'a Terms) -> Cow<'a, Terms> {
-    if let CommandBody::Provision { node, verb: ProvisionVerb::Rebuild(spec), .. } = body
-        && let Some(node) = state.node(*node)
-    {
-        return terms_of_rebuild(state, node, spec.as_deref(), terms);
-    }
-    Cow::Borrowed(terms)
-}
-
-/// Derives the label of a rebuild, unless the member that has completed its request has done so.
-pub(super) fn terms_of_rebuild<'a>(
-    state: &State,
-    node: &Node,
-    requested: Option<&DeploymentSpec>,
-    terms: &'a Terms,
-) -> Cow<'a, Terms> {
-    if terms.labels.is_some() || !state.has_changed_hands(node) {
-        return Cow::Borrowed(terms);
-    }
-    let mut from = Derivation::default();
-    // A member may have completed the request just before the node changed hands.
-    let is_completed = terms.replaces.is_some();
-    if let Some(spec) = requested.filter(|_| !is_completed)
-        && let Some(basis) = state.rebuild_basis(node, spec.uses_disks())
-        && let Ok(merged) = state.inherit(node, None, terms, spec.clone())
-    {
-        from.request(spec);
-        from.complete(basis, terms, spec, &merged);
-    } else {
-        node.deployment.iter().for_each(|it| from.inherit(it));
-    }
-    let labels = state.inherited_labels(node, terms.project.as_deref(), &from);
-    Cow::Owned(Terms { labels: Some(labels), ..terms.clone() })
+/// The project that acts on a node or writes its fields. A port or a volume that an owner writes
+/// is prepared for the next lessee, as an operator's is.
+fn writing_project(command: &Command) -> Option<&str> {
+    use CommandBody::{CreateNode, HandOverNodes, UpdateNode};
+    let is_for_node = matches!(
+        command.body,
+        CommandBody::Order(_) | CreateNode { .. } | UpdateNode { .. } | HandOverNodes { .. }
+    );
+    if is_for_node { command.project.as_deref() } else { None }
 }

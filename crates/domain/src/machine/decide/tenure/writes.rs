@@ -8,7 +8,6 @@ use crate::model::ids::NodeId;
 use crate::model::json::JsonMap;
 use crate::model::network::SWITCHPORT;
 use crate::model::node::{FieldChange, NodeSpec};
-use crate::model::order::Terms;
 use crate::model::port::PortChange;
 use crate::model::tenure::{Item, Label, Tenure};
 
@@ -19,11 +18,16 @@ struct Writes<'a> {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "other events write no such item")]
-pub(super) fn labels(state: &State, body: &CommandBody, terms: &Terms, events: &Events) -> Events {
-    if matches!(body, CommandBody::DeleteNode { .. }) {
+pub(super) fn labels(
+    state: &State,
+    body: &CommandBody,
+    project: Option<&str>,
+    events: &Events,
+) -> Events {
+    if matches!(body, CommandBody::DeleteNode { .. } | CommandBody::ResealNode { .. }) {
         return Vec::new();
     }
-    let mut writes = Writes { state, project: terms.project.as_deref(), labelled: BTreeMap::new() };
+    let mut writes = Writes { state, project, labelled: BTreeMap::new() };
     let mut updated = None;
     for (subject, event) in events {
         match (subject, event) {

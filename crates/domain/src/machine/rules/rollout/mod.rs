@@ -8,10 +8,7 @@ use crate::machine::State;
 use crate::model::Timestamp;
 use crate::model::ids::{NodeId, RolloutId};
 use crate::model::node::{Node, ProvisionState};
-use crate::model::order::Terms;
-use crate::model::rollout::{
-    HealthCheckKind, Limits, NO_DRIFT, ON_REQUEST, Rollout, Stage, Standing,
-};
+use crate::model::rollout::{HealthCheckKind, Limits, NO_DRIFT, Rollout, Stage, Standing};
 
 /// A rollout's next action.
 #[derive(Debug, PartialEq, Eq)]
@@ -46,7 +43,7 @@ pub(crate) fn next_move(state: &State, rollout: &Rollout) -> Next {
             Next::Complete
         }
         (Standing::Running, Some(node)) => {
-            if let Some(turns) = state.rollout_turns(rollout.id) {
+            if let Some(turns) = rollout.turns.as_ref() {
                 return schedule::next_move(state, rollout, turns);
             }
             let limits = rollout.spec.limits;
@@ -141,22 +138,6 @@ pub fn stages<'a>(
         run.sort_by_key(|it| state.node(it.node).and_then(|node| node.name.as_ref()));
     }
     included.chain(skipped.into_iter().map(|it| (it.node, Stage::Skipped, it.reason.as_str())))
-}
-
-/// Whether a skip for this reason has left a node that its caller named without the work it needs.
-#[must_use]
-pub fn is_missed(terms: Option<&Terms>, reason: &str) -> bool {
-    terms.is_none_or(|it| it.selection.is_none())
-        && reason != NO_DRIFT
-        && !reason.starts_with(ON_REQUEST)
-}
-
-impl State {
-    /// The terms of a rollout, unless they are the default.
-    #[must_use]
-    pub fn terms_of_rollout(&self, id: RolloutId) -> Option<&Terms> {
-        self.rollout_terms.get(&id)
-    }
 }
 
 /// The health check that an in-flight node must pass; `None` until the node is `active`, or if the

@@ -31,12 +31,20 @@ fn number<T: Ord>(seen: &mut BTreeMap<T, usize>, value: T) -> usize {
     *seen.entry(value).or_insert(next)
 }
 
-/// Divides the nodes of a new rollout into groups.
+/// Divides the nodes of a new rollout into groups; `None` if it has no options.
 ///
 /// With runbooks, each runbook and model has its own canaries. So do the running systems among
 /// them if there is a health check, which no other node can pass for them.
 #[must_use]
-pub fn of(state: &State, spec: &RolloutSpec, options: &RolloutOptions, ids: &[NodeId]) -> Schedule {
+pub fn of(
+    state: &State,
+    spec: &RolloutSpec,
+    options: &RolloutOptions,
+    ids: &[NodeId],
+) -> Option<Schedule> {
+    if *options == RolloutOptions::default() {
+        return None;
+    }
     let mut canaries = BTreeMap::new();
     let mut known_values = BTreeMap::new();
     let mut groups = BTreeMap::new();
@@ -65,7 +73,7 @@ pub fn of(state: &State, spec: &RolloutSpec, options: &RolloutOptions, ids: &[No
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by_key(|it| it.1);
     let groups = groups.into_iter().map(|it| it.0).collect();
-    Schedule { options: options.clone(), groups, nodes, unread }
+    Some(Schedule { options: options.clone(), groups, nodes, unread })
 }
 
 /// The numbers that the three conditions compare.

@@ -13,8 +13,7 @@
 use crate::machine::State;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{DeploymentSpec, Node, Plan, PlanKind, ProvisionState};
-use crate::model::order::Terms;
-use crate::model::tenure::{Item, Label, Party, Tenure};
+use crate::model::tenure::{InheritedLabels, Item, Label, Party, Tenure};
 use crate::model::{Cause, RequestError};
 
 /// An owner gets the site's data with the machine, as it gets the site's deployment.
@@ -151,12 +150,16 @@ impl State {
 
     /// Refuses a deployment in the place of another if it gives the disks to a new tenant. A rebuild
     /// erases no other disk, and only the caller knows whether their data should go with it.
-    pub(crate) fn check_same_tenant(&self, node: &Node, terms: &Terms) -> Result<(), RequestError> {
+    pub(crate) fn check_same_tenant(
+        &self,
+        node: &Node,
+        labels: Option<&InheritedLabels>,
+    ) -> Result<(), RequestError> {
         if is_free(self, node) || !self.cleans_automatically(node) {
             return Ok(());
         }
         let present = Label::from(Tenure::of(&node.spec));
-        let inherited = terms.labels.as_ref().map(|it| &it.system).filter(|it| !it.is_empty());
+        let inherited = labels.map(|it| &it.system).filter(|it| !it.is_empty());
         let systems = self.deployments(node).map(|id| self.label(node, &Item::System(id)));
         let mut known: Vec<_> = systems.flat_map(Label::iter).collect();
         // A lessee's system has all disks, whoever had them before its adoption.

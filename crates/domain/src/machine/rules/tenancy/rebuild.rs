@@ -2,7 +2,7 @@
 
 use crate::machine::State;
 use crate::model::node::{Deployment, DeploymentSpec, Node};
-use crate::model::order::{Part, Terms, is_signed};
+use crate::model::order::{Action, Part, Reset, is_signed};
 use crate::model::tenure::{InheritedLabels, Item, Label, Party, Tenure};
 
 /// The origins of a new deployment's parts.
@@ -30,7 +30,7 @@ impl Derivation {
     pub fn complete(
         &mut self,
         basis: &Deployment,
-        terms: &Terms,
+        reset: &Reset,
         requested: &DeploymentSpec,
         merged: &DeploymentSpec,
     ) {
@@ -38,13 +38,13 @@ impl Derivation {
         let drive = merged.drive_contents();
         // A client may send the whole drive back. Without a reset, that changes nothing in it.
         let is_sent_back = !drive.is_empty() && drive == basis.spec.drive_contents();
-        let keeps_drive = terms.keeps(Part::ConfigDrive) && is_sent_back;
-        let continues = terms.keeps(Part::ConfigDrive) || is_sent_back;
+        let keeps_drive = reset.keeps(Part::ConfigDrive) && is_sent_back;
+        let continues = reset.keeps(Part::ConfigDrive) || is_sent_back;
         self.continued.extend(continues.then_some(Item::System(basis.id)));
         self.has_new_values &= !keeps_drive || own.iter().any(|it| !drive.contains(it));
         if keeps_drive || merged.private_values().iter().any(|it| !own.contains(it)) {
             self.inherit(basis);
-        } else if requested.drive_contents().is_empty() && terms.keeps(Part::ConfigDrive) {
+        } else if requested.drive_contents().is_empty() && reset.keeps(Part::ConfigDrive) {
             // An update of a project's image gives nobody else access.
             self.inherited.push(Item::System(basis.id));
         }
@@ -79,7 +79,29 @@ impl State {
         node.deployment.is_some() && items.any(|it| *self.label(node, &it) != current)
     }
 
-    /// The value of [`Terms::labels`] for an order by a caller with this project.
+    /// The labels of an order's deployment. A rebuild that has none was completed before the node
+    /// changed hands, or is a repeat, so all of it counts as inherited.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other actions inherit nothing")]
+    pub(crate) fn labels_of(
+        &self,
+        node: &Node,
+        project: Option<&str>,
+        action: &Action,
+    ) -> Option<InheritedLabels> {
+        match action {
+            Action::Rebuild(order) if order.labels.is_none() && self.has_changed_hands(node) => {
+                let mut from = Derivation::default();
+                node.deployment.iter().for_each(|own| from.inherit(own));
+                Some(self.inherited_labels(node, project, &from))
+            }
+            Action::Deploy(order) | Action::ProvideAndDeploy(order) | Action::Rebuild(order) => {
+                order.labels.clone()
+            }
+            _ => None,
+        }
+    }
+
+    /// The labels of a deployment with these origins, for a caller with this project.
     #[must_use]
     pub fn inherited_labels(
         &self,
