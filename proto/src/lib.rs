@@ -64,6 +64,7 @@ include!(concat!(env!("OUT_DIR"), "/rpcs.rs"));
 macro_rules! with_orders {
     ($callback:ident) => {
         $callback! {
+            Adopt adopt_node,
             Deploy deploy_node,
             ProvideAndDeploy provide_and_deploy_node,
             Rebuild rebuild_node,

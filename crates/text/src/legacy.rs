@@ -5,12 +5,6 @@
 //! otherwise asks this module. The wording that is read here never changes. Add no reader for a new
 //! fact: give it a field.
 
-/// The condition in the stored error of a failed allocation.
-#[must_use]
-pub fn failed_condition(error: &str) -> Option<&str> {
-    Some(error.strip_prefix("no node fits: condition `")?.split_once("` leaves ")?.0)
-}
-
 /// The starts of the parts of an error that only say where it happened.
 const CONTEXTS: [&str; 9] = [
     "BMC ",

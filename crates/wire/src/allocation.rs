@@ -8,7 +8,6 @@ use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::model::selector::NodeKey;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_text::legacy;
 
 use crate::text::{SHORT_CHARACTERS_MAX, bounded};
 use crate::{filter, json, spec, time};
@@ -38,7 +37,7 @@ pub fn to_proto(allocation: &Allocation) -> v1::Allocation {
         status: Some(v1::AllocationStatus {
             state: allocation.outcome.as_str().to_owned(),
             node_id: allocation.outcome.node().map(|node| node.to_string()).unwrap_or_default(),
-            failed_condition: legacy::failed_condition(&last_error).unwrap_or_default().to_owned(),
+            failed_condition: allocation.failed_condition.clone().unwrap_or_default(),
             last_error,
             ..v1::AllocationStatus::default()
         }),

@@ -150,6 +150,11 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         operation: None,
         system: state.system(node).map(|it| Box::new(system_to_proto(it))),
         order_warnings: Vec::new(),
+        manifest_digest: node
+            .deployment
+            .as_ref()
+            .and_then(|it| it.manifest_digest.clone())
+            .unwrap_or_default(),
         has_unsealed_secrets: false,
         health: node.machine.health.map_or("", |health| health.as_str()).to_owned(),
         vendor: model.vendor,
@@ -168,6 +173,7 @@ fn system_to_proto(system: System<'_>) -> v1::InstalledSystem {
     let System { deployment, is_adopted, is_interrupted, .. } = system;
     bessemer_proto::message!(v1::InstalledSystem {
         deployment_id: deployment.id.to_string(),
+        manifest_digest: deployment.manifest_digest.clone().unwrap_or_default(),
         source: deployment.source().unwrap_or_default().to_owned(),
         requested_at: Some(time::to_proto(deployment.requested_at)),
         is_adopted,

@@ -2,8 +2,8 @@
 
 use bessemer_domain::model::node::DiskPolicy;
 use bessemer_domain::model::survey::{
-    Access, Alias, ArrayId, Bus, Contents, DiskRules, Fate, Location, PreviewedDisks, Replaced,
-    RootRequest, ShownDisk, Source, Survey, SurveyedDisk,
+    Access, Alias, ArrayId, Bus, Contents, DiskRules, Fate, Home, Location, Place, PreviewedDisks,
+    Relocation, RootRequest, ShownDisk, Source, Survey, SurveyedDisk, Writer,
 };
 use bessemer_proto::{message, v1};
 use serde::Serialize;
@@ -12,6 +12,8 @@ use serde::de::DeserializeOwned;
 use crate::inventory::{disk_from_proto, disk_to_proto};
 use crate::machine::disk_policy_to_proto;
 use crate::quantity;
+use bessemer_domain::model::node::Disk;
+use bessemer_domain::model::survey::identity::missing;
 
 /// The stored name of a variant.
 fn name(value: impl Serialize) -> String {
@@ -83,12 +85,14 @@ pub fn survey_from_proto(disks: Vec<v1::SurveyedDisk>) -> Survey {
     message!(Survey { source: Source::Agent, disks: disks.into_iter().map(from_proto).collect() })
 }
 
-/// The rules, and what is known from earlier boots, as the policy of a task.
+/// The rules as the policy of a task, with the disks of `earlier` boots and the place of the system
+/// that it replaces.
 #[must_use]
 pub fn policy_to_proto(
     rules: DiskRules,
-    root: &RootRequest,
-    left: Option<&bessemer_domain::model::node::Disk>,
+    earlier: &[Disk],
+    replaced: Option<&Place>,
+    left: Option<&Disk>,
     previewed: Option<&PreviewedDisks>,
 ) -> v1::DiskPolicy {
     let shown = |it: &ShownDisk| {
@@ -98,10 +102,13 @@ pub fn policy_to_proto(
         })
     };
     let history = message!(v1::DiskHistory {
-        earlier: root.earlier.iter().map(disk_to_proto).collect(),
+        earlier: earlier.iter().map(disk_to_proto).collect(),
         left: left.map(disk_to_proto),
-        is_rebuild: root.replaced.is_some(),
-        replaced: root.replaced.iter().flat_map(|it| &it.disks).map(disk_to_proto).collect(),
+        is_rebuild: replaced.is_some(),
+        replaced: match replaced {
+            Some(Place::Disk(disk)) => vec![disk_to_proto(disk)],
+            Some(Place::Unknown(_)) | None => Vec::new(),
+        },
         previewed: previewed.iter().flat_map(|it| &it.disks).map(shown).collect(),
         previewed_source: previewed.map(|it| name(it.source)).unwrap_or_default(),
     });
@@ -134,17 +141,23 @@ pub fn rules_from_proto(policy: &v1::DiskPolicy) -> DiskRules {
     })
 }
 
-/// A request without hints, with the history in a task's policy. A current conductor has chosen the
-/// disk already, and sends hints that name it.
+/// A request without hints, with what the task's policy knows of the disks of `survey`. The
+/// conductor has chosen the disk already, and sends hints that name it.
 #[must_use]
-pub fn root_request_from_proto(policy: &v1::DiskPolicy) -> RootRequest {
-    let history = policy.history.clone().unwrap_or_default();
-    let replaced =
-        message!(Replaced { disks: history.replaced.into_iter().map(disk_from_proto).collect() });
-    message!(RootRequest {
-        earlier: history.earlier.into_iter().map(disk_from_proto).collect(),
-        replaced: history.is_rebuild.then_some(replaced),
-    })
+pub fn root_request_from_proto(policy: &v1::DiskPolicy, survey: &Survey) -> RootRequest {
+    let mut history = policy.history.clone().unwrap_or_default();
+    let earlier: Vec<_> = history.earlier.into_iter().map(disk_from_proto).collect();
+    let mut request =
+        RootRequest { missing: missing(&earlier, &survey.plain_disks()), ..RootRequest::default() };
+    if history.is_rebuild {
+        let place = match history.replaced.pop() {
+            Some(disk) => Place::Disk(disk_from_proto(disk)),
+            None => Place::Unknown(Writer::Adoption),
+        };
+        request.home = Some(Home::new(place, Default::default()));
+        request.relocation = Relocation::Reset;
+    }
+    request
 }
 
 /// The fates to which a task is held. An unknown one allows nothing.

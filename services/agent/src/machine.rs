@@ -228,7 +228,7 @@ impl Machine {
 
     /// The index of the disk whose system the task replaces.
     pub(crate) fn replaced_disk(&self, survey: &Survey) -> Option<usize> {
-        let request = root_request_from_proto(&self.disk_policy).resolved(survey);
+        let request = root_request_from_proto(&self.disk_policy, survey);
         request.home?.find(survey, &request.missing, &Shortfall::default())
     }
 
@@ -239,7 +239,7 @@ impl Machine {
     ) -> Option<(bessemer_domain::model::node::Disk, Fate)> {
         let left = disk_from_proto(self.disk_policy.history.as_ref()?.left.clone()?);
         let survey = &self.survey();
-        let missing = root_request_from_proto(&self.disk_policy).resolved(survey).missing;
+        let missing = root_request_from_proto(&self.disk_policy, survey).missing;
         let index = Home::find_left(&left, survey, &missing)?;
         let disk = &survey.disks[index].disk;
         if disk.name == written || survey.is_member(disk) {
@@ -269,12 +269,14 @@ impl Machine {
         is_own: bool,
     ) -> Result<FoundDisk, TaskError> {
         let mut survey = self.survey();
-        let mut request = root_request_from_proto(&self.disk_policy).resolved(&survey);
+        let mut request = root_request_from_proto(&self.disk_policy, &survey);
         // The history does not say whether these were replaced.
         survey.missing_count = request.missing.len();
         request.hints = hints.clone().into_iter().collect();
         request.is_own = is_own;
-        request.kept = kept.map(disk_from_proto);
+        if let Some(disk) = kept {
+            request.stay_on(disk_from_proto(disk));
+        }
         let work = Work::new(Some(request), Fate::Kept);
         let planned = self.plan_unchecked(survey, &work).approved()?;
         self.check_previewed(&planned)?;

@@ -367,25 +367,21 @@ impl From<Concurrency> for ConcurrencyLimits {
 #[serde(deny_unknown_fields, default)]
 pub struct AgentLimits {
     /// The time that a boot may take without progress, unless the site or the node sets
-    /// `boot_seconds`.
-    pub boot_seconds: u64,
+    /// `boot_seconds`. Unset, the default of that site setting applies.
+    pub boot_seconds: Option<u64>,
     /// A machine whose agent is silent for this long during a task is rebooted.
     pub silence_seconds: u64,
 }
 
 impl Default for AgentLimits {
-    /// Large servers take up to 40 minutes to start. An agent that lost its conductor is back
-    /// within seconds, so two minutes of silence mean that it is gone.
+    /// An agent that lost its conductor is back within seconds, so two minutes of silence mean that
+    /// it is gone.
     fn default() -> Self {
-        Self { boot_seconds: 2700, silence_seconds: 120 }
+        Self { boot_seconds: None, silence_seconds: 120 }
     }
 }
 
 impl AgentLimits {
-    pub(crate) const fn boot(&self) -> Duration {
-        Duration::from_secs(self.boot_seconds)
-    }
-
     pub(crate) const fn silence(&self) -> Duration {
         Duration::from_secs(self.silence_seconds)
     }

@@ -58,7 +58,17 @@ def split_rollout(spec: Json) -> Json | None:
     return {"reset": [], "replaces": None, "content": NO_CONTENT, "expected": None} | beside if beside else None
 
 
+def drop_derived(value: Any) -> None:
+    """Removes the fields that the conversion reads from an id or a text. Other tests cover them."""
+    if isinstance(value, dict):
+        value.pop("manifest_digest", None)
+        value.pop("failed_condition", None)
+        for item in value.values():
+            drop_derived(item)
+
+
 def in_old_layout(state: Json) -> Json:
+    drop_derived(state)
     records = state.pop("records")
     state["nodes"] = {node: record["node"] for node, record in records.items()}
     facts = {node: flatten("", record.get("parts", {})) for node, record in records.items()}

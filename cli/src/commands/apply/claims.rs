@@ -131,8 +131,8 @@ impl Reconciler<'_> {
             ..Machine::default()
         };
         // An earlier version, or another client, has made the allocation.
-        let running = node.status.as_ref().and_then(|it| it.deployment.as_ref());
-        if !host.has_origin && running.is_some_and(|it| !machine.describes(&it.id)) {
+        let running = node.status.as_ref().filter(|it| it.deployment.is_some());
+        if !host.has_origin && running.is_some_and(|it| !machine.describes(&it.manifest_digest)) {
             let by_labels = (!has_labels(&node, claim)).then(|| "another hostSelector".to_owned());
             let origin = origin_of_deployment(&node, &machine, &claim.origin).or(by_labels);
             check_origin(("allocation", &claim.name), origin.as_deref(), &claim.origin)?;

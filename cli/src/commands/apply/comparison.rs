@@ -41,8 +41,11 @@ pub(super) async fn judge(
         return Ok(Verdict::None);
     };
     let running = status.deployment.as_ref().filter(|_| status.provision_state == "active");
-    let system =
-        status.system.as_ref().map(|it| &it.deployment_id).or_else(|| running.map(|it| &it.id));
+    let system = status
+        .system
+        .as_ref()
+        .map(|it| &it.manifest_digest)
+        .or(running.and(Some(&status.manifest_digest)));
     let wanted = machine.request(&metadata.name).filter(|_| machine.usage == Usage::Free);
     let Some((system, wanted)) = system.zip(wanted) else { return Ok(Verdict::None) };
     // The digest does not cover a network that the deployment inherits from its host.

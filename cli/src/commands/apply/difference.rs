@@ -259,13 +259,12 @@ fn way(
             [manage, raid, flash, Some(Step::Provide)].into_iter().flatten().collect()
         }
         "active" | "deploy failed" | "error" => {
-            let held = status.deployment.unwrap_or_default();
             let is_kept = match verdict {
                 Verdict::Unknown => {
                     return Err(Conflict::UnknownImage);
                 }
                 Verdict::Matches | Verdict::Pending(_) => true,
-                Verdict::None => state == "active" && machine.describes(&held.id),
+                Verdict::None => state == "active" && machine.describes(&status.manifest_digest),
                 Verdict::Replaced => false,
             };
             if is_kept && state != "active" && status.can_revert {
@@ -279,7 +278,7 @@ fn way(
             let mut steps: Vec<_> =
                 rebuild.map(|spec| Step::Rebuild(what(spec))).into_iter().collect();
             let is_rebuilt = !steps.is_empty();
-            if is_rebuilt && status.can_revert && !machine.describes(&held.id) {
+            if is_rebuilt && status.can_revert && !machine.describes(&status.manifest_digest) {
                 steps.insert(0, Step::Revert);
             }
             // After a failed deployment the disk may be half written, so the machine stays off.
@@ -347,7 +346,7 @@ pub(super) fn has_unadopted_system(node: &Node, state: &str) -> bool {
 /// The error, if the node's last deployment is the manifest's and has failed.
 pub(super) fn failure<'a>(machine: &Machine, node: &'a Node) -> Option<&'a str> {
     let status = node.status.as_ref().filter(|it| it.provision_state == "deploy failed")?;
-    machine.describes(&status.deployment.as_ref()?.id).then_some(status.last_error.as_str())
+    machine.describes(&status.manifest_digest).then_some(status.last_error.as_str())
 }
 
 /// A short label for a deployment.
@@ -367,7 +366,7 @@ mod tests {
     use super::*;
     use crate::arguments::to_proto;
     use crate::commands::apply::fields::MASK;
-    use crate::files::manifests::{HostFirmware, Servicing, deployment_id};
+    use crate::files::manifests::{HostFirmware, Servicing, digest};
     use crate::output::from_json;
 
     fn steps(
@@ -446,8 +445,9 @@ mod tests {
     fn keeps_matching_and_omitted_fields() {
         let mut machine = machine();
         let mut node = node("active", "");
-        let id = deployment_id::draw(machine.deployment.as_ref().unwrap()).to_string();
-        node.status.as_mut().unwrap().deployment = Some(Deployment { id, ..Default::default() });
+        let status = node.status.as_mut().unwrap();
+        status.manifest_digest = digest::of(machine.deployment.as_ref().unwrap());
+        status.deployment = Some(Deployment::default());
         node.spec.as_mut().unwrap().description = "by hand".to_owned();
         assert_eq!(told(&machine, Some(&node)), Vec::<String>::new());
         machine.is_on = Some(false);
@@ -524,8 +524,9 @@ mod tests {
         let mut node = node("deploy failed", "");
         node.status.as_mut().unwrap().last_error = "checksum is wrong".to_owned();
         assert_eq!(failure(&machine, &node), None);
-        let id = deployment_id::draw(machine.deployment.as_ref().unwrap()).to_string();
-        node.status.as_mut().unwrap().deployment = Some(Deployment { id, ..Default::default() });
+        let status = node.status.as_mut().unwrap();
+        status.manifest_digest = digest::of(machine.deployment.as_ref().unwrap());
+        status.deployment = Some(Deployment::default());
         assert_eq!(failure(&machine, &node), Some("checksum is wrong"));
     }
 

@@ -98,8 +98,7 @@ impl Reconciler<'_> {
             }
         }
         let host = node.metadata.unwrap_or_default().name;
-        let running =
-            node.status.filter(|it| it.provision_state == "active").and_then(|it| it.deployment);
+        let running = node.status.filter(|status| status.provision_state == "active");
         if let Verdict::Pending(parts) = verdict {
             let rule = match machine.follows_url {
                 true => "As in Metal3, only a new image URL reinstalls a host",
@@ -113,7 +112,7 @@ impl Reconciler<'_> {
             );
             planned.pending = parts;
         }
-        if running.is_some_and(|running| machine.describes_only_as_legacy(&running.id)) {
+        if running.is_some_and(|status| machine.describes_only_as_legacy(&status.manifest_digest)) {
             let note = format!(
                 "note: {host} is not rebuilt: it matches this manifest as the first release read it (unquoted \
                  numbers, merge keys or Secrets of one name). To deploy it as it is read now, \

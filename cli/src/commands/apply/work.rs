@@ -20,7 +20,7 @@ use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
 use crate::commands::node::order::send;
 use crate::commands::node::wait::{follow, request_warnings, with_warning_hints, with_warnings};
 use crate::failure::Failure;
-use crate::files::manifests::{FirmwareWork, Machine, Usage, Wanted, deployment_id};
+use crate::files::manifests::{FirmwareWork, Machine, Usage, Wanted, digest};
 
 /// Retries of a step whose node has changed between the read and the request.
 const CONFLICTS_MAX: usize = 20;
@@ -183,16 +183,26 @@ impl Reconciler<'_> {
             return Ok(Ok((node, Goal::Rest)));
         }
         let sent = async {
-            let id = machine.deployment.as_ref().map_or_else(Uuid::now_v7, deployment_id::draw);
             let request = DeployNodeRequest {
-                command_id: id.to_string(),
+                command_id: Uuid::now_v7().to_string(),
                 // The name may pass to another node.
                 node: node.metadata.as_ref().map_or(&machine.name, |it| &it.id).clone(),
                 version: self.record_origin(machine, &node).await?,
                 deployment,
             };
-            match destructive_order(machine, step, request.clone()) {
-                Some(order) => Box::pin(self.submit(order, facts)).await,
+            let order = match step {
+                Step::Adopt => Some(NodeOrder::new(Action::Adopt(adoption(request.clone())), &[])),
+                _ => destructive_order(machine, step, request.clone()),
+            };
+            match order {
+                Some(mut order) => {
+                    order.manifest_digest =
+                        machine.deployment.as_ref().map(digest::of).unwrap_or_default();
+                    Box::pin(
+                        self.submit(order, if matches!(step, Step::Adopt) { None } else { facts }),
+                    )
+                    .await
+                }
                 None => Box::pin(self.change(machine, node.clone(), step, request)).await,
             }
         };
@@ -239,7 +249,6 @@ impl Reconciler<'_> {
             }
             Step::Revert => (client.abort_node(verb).await?, Goal::State("active")),
             Step::Manage => (client.manage_node(verb).await?, Goal::State("manageable")),
-            Step::Adopt => (client.adopt_node(adoption(request)).await?, Goal::State("active")),
             Step::Power(on) => {
                 let state = if *on { PowerState::On } else { PowerState::Off };
                 (client.set_node_power(power(&name, version, *on)).await?, Goal::Power(state))
@@ -248,6 +257,7 @@ impl Reconciler<'_> {
                 (client.service_node(service(&name, version, work)).await?, Goal::State("active"))
             }
             Step::Wait(_)
+            | Step::Adopt
             | Step::Raid(_)
             | Step::Firmware(_)
             | Step::Provide

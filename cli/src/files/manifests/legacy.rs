@@ -41,7 +41,7 @@ fn deployment(manifest: &Manifest, secrets: &Secrets) -> Option<DeploymentSpec> 
 #[cfg(test)]
 mod tests {
     use super::super::manifest::of;
-    use super::super::{Machine, deployment_id};
+    use super::super::{Machine, digest};
     use super::*;
 
     fn machine(release: &str) -> Machine {
@@ -53,11 +53,11 @@ mod tests {
     }
 
     #[test]
-    fn legacy_reading_matches_only_the_ids_of_older_versions() {
-        let id = deployment_id::draw(&machine("22.1").deployment.unwrap()).to_string();
+    fn legacy_reading_matches_only_the_digests_of_older_versions() {
+        let id = digest::of(&machine("22.1").deployment.unwrap());
         assert!(!machine("22.10").describes(&id), "this version tells 22.1 from 22.10");
 
-        let legacy_id = format!("{}123456", &id[..30]);
+        let legacy_id = format!("0.1.0-{id}");
         assert!(machine("22.10").describes(&legacy_id));
         for changed in ["22.20", "'22.10'"] {
             assert!(!machine(changed).describes(&legacy_id), "{changed}");

@@ -1,6 +1,6 @@
 //! Manifests, ours and Metal3's: the machines and claims that they describe.
 
-pub(crate) mod deployment_id;
+pub(crate) mod digest;
 mod host_firmware;
 mod legacy;
 pub(crate) mod manifest;
@@ -124,17 +124,21 @@ impl Machine {
         Some(spec)
     }
 
-    /// Whether the deployment with this id came from the same manifest.
-    pub(crate) fn describes(&self, id: &str) -> bool {
-        self.deployment.as_ref().is_some_and(|spec| deployment_id::is_of(id, spec))
-            || self.describes_only_as_legacy(id)
+    /// Whether the deployment with this digest came from the same manifest.
+    pub(crate) fn describes(&self, recorded: &str) -> bool {
+        let own = recorded.trim_start_matches(digest::OF_FIRST_RELEASE);
+        self.deployment.as_ref().is_some_and(|spec| digest::of(spec) == own)
+            || self.describes_only_as_legacy(recorded)
     }
 
     /// Whether it did, but an older version read the manifest differently.
-    pub(crate) fn describes_only_as_legacy(&self, id: &str) -> bool {
-        deployment_id::is_legacy(id)
-            && self.legacy_deployment != self.deployment
-            && self.legacy_deployment.as_ref().is_some_and(|spec| deployment_id::is_of(id, spec))
+    pub(crate) fn describes_only_as_legacy(&self, recorded: &str) -> bool {
+        match (recorded.strip_prefix(digest::OF_FIRST_RELEASE), &self.legacy_deployment) {
+            (Some(own), Some(spec)) => {
+                self.legacy_deployment != self.deployment && digest::of(spec) == own
+            }
+            _ => false,
+        }
     }
 }
 

@@ -28,7 +28,7 @@ use crate::failure::Failure;
 const EPHEMERAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Short timeouts, because simulated machines boot in milliseconds.
-const AGENT_LIMITS: AgentLimits = AgentLimits { boot_seconds: 30, silence_seconds: 15 };
+const AGENT_LIMITS: AgentLimits = AgentLimits { boot_seconds: Some(30), silence_seconds: 15 };
 
 /// The maximum number of agents that write images concurrently. The agents and the cache share this
 /// process's 512 blocking threads. Each agent holds several while it writes, so a production

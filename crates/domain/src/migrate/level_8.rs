@@ -1,11 +1,17 @@
 //! Up to level 8, a node did not record whose data its disks hold after a cleaning.
 //!
+//! A manifest's digest was a part of its deployment's id, and the condition that an allocation had
+//! failed was only named in its error.
+//!
 //! Today's folds read the events of that level. The conversion replaces all that they have derived
 //! about this data, so that a snapshot and its events give the same state.
+
+use uuid::{Uuid, Version};
 
 use crate::machine::State;
 use crate::machine::record::data::protects_disks;
 use crate::model::FeatureLevel;
+use crate::model::allocation::AllocationOutcome;
 use crate::model::node::{Node, Step};
 use crate::model::tenure::{Item, Label, Tenure};
 
@@ -26,7 +32,14 @@ pub(super) fn convert(state: &mut State) {
         tenures.staged = staged;
         tenures.protected = if may_have_kept { Tenure::UNKNOWN.into() } else { Label::default() };
         tenures.uncleaned = Label::default();
+        record.change_deployments(|it| it.manifest_digest = manifest_digest(it.id.as_uuid()));
         record.shrink();
+    }
+    for id in state.allocations.keys().copied().collect::<Vec<_>>() {
+        let allocation = &mut state.allocations[&id];
+        if let AllocationOutcome::Error(error) = &allocation.outcome {
+            allocation.failed_condition = failed_condition(error).map(str::to_owned);
+        }
     }
 }
 
@@ -46,4 +59,16 @@ fn data_of(state: &State, node: &Node) -> Label {
         all.push(Tenure::of(&node.spec).of_owner());
     }
     all.iter().collect()
+}
+
+/// `apply` drew ids of version 8 that begin with the digest. From version 0.2.0 on they end with a
+/// marker; the first release, which read manifests differently, had none.
+fn manifest_digest(id: Uuid) -> Option<String> {
+    let release = if id.as_bytes().ends_with(&[0xb5, 0x00, 0x02]) { "" } else { "0.1.0-" };
+    let digest = || format!("{release}{:016x}", id.as_u64_pair().0);
+    (id.get_version() == Some(Version::Custom)).then(digest)
+}
+
+fn failed_condition(error: &str) -> Option<&str> {
+    Some(error.strip_prefix("no node fits: condition `")?.split_once("` leaves ")?.0)
 }

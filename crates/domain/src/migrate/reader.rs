@@ -13,12 +13,14 @@ pub struct Reader {
     pub(super) state: State,
     /// Empty from level 8 on.
     old: level_7::Records,
+    /// The URLs of conductors that have not registered yet, which level 8 accepted.
+    early_urls: snapshot::HttpUrls,
 }
 
 impl Reader {
     /// Continues from `state` with events of this level. Below level 8, `state` must have no nodes.
     pub(super) fn at_level(level: FeatureLevel, state: State) -> Self {
-        Self { level, state, old: level_7::Records::default() }
+        Self { level, state, ..Self::default() }
     }
 
     /// Reads a snapshot, or the state in a backup.
@@ -30,8 +32,8 @@ impl Reader {
         if let Ok(state) = State::decode(json) {
             return Ok(Self::at_level(FeatureLevel::CURRENT, state));
         }
-        let (level, state) = snapshot::rearrange(json)?;
-        let mut reader = Self::at_level(level, state);
+        let (level, state, early_urls) = snapshot::rearrange(json)?;
+        let mut reader = Self { early_urls, ..Self::at_level(level, state) };
         if level <= level_7::LAST {
             reader.old = level_7::Records::decode(json)?;
         }
@@ -69,7 +71,25 @@ impl Reader {
         } else {
             self.state.evolve_subject(record, hash);
         }
+        self.hold_early_url(record);
         self.state.tip = Tip { revision: record.revision, hash };
+    }
+
+    fn hold_early_url(&mut self, record: &EventRecord) {
+        match (&record.subject, &record.event) {
+            (_, Event::HttpUrlChanged { conductor, url }) => {
+                self.early_urls.remove(conductor);
+                if let (None, Some(url)) = (self.state.conductor(conductor), url) {
+                    self.early_urls.insert(conductor.clone(), url.clone());
+                }
+            }
+            (Subject::Conductor(id), Event::ConductorRegistered { .. }) => {
+                if let Some(url) = self.early_urls.remove(id) {
+                    self.state.conductors[id].http_url = Some(url);
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Runs the conversions of the levels up to `to`, in order.

@@ -13,6 +13,7 @@ use serde_json::{Map, Result, Value};
 use crate::machine::State;
 use crate::machine::{RecordedBinding, RecordedRollout};
 use crate::model::FeatureLevel;
+use crate::model::ids::ConductorId;
 
 /// The old name of each private part of a node, and its place now.
 const PARTS: [(&str, &[&str]); 37] = [
@@ -56,8 +57,7 @@ const PARTS: [(&str, &[&str]); 37] = [
 ];
 
 /// The records, the map that had a field of theirs, and the name of that field.
-const FIELDS: [(&str, &str, &str); 6] = [
-    ("conductors", "http_urls", "http_url"),
+const FIELDS: [(&str, &str, &str); 5] = [
     ("conductors", "publishers", "publishes_to"),
     ("allocations", "allocation_groups", "membership"),
     ("allocations", "allocation_expiries", "expiry"),
@@ -85,10 +85,13 @@ struct Record {
     parts: Value,
 }
 
-/// The level of a snapshot, and its content in today's layout.
-pub(super) fn rearrange(json: &[u8]) -> Result<(FeatureLevel, State)> {
+pub(super) type HttpUrls = BTreeMap<ConductorId, String>;
+
+/// The level of a snapshot, its content in today's layout, and the URLs that have no conductor.
+pub(super) fn rearrange(json: &[u8]) -> Result<(FeatureLevel, State, HttpUrls)> {
     let mut old: Object = serde_json::from_slice(json)?;
     let level = take(&mut old, "feature_level")?;
+    let mut urls: HttpUrls = take(&mut old, "http_urls")?;
     if !old.contains_key("records") {
         join_nodes(&mut old)?;
         join_fields(&mut old)?;
@@ -101,7 +104,15 @@ pub(super) fn rearrange(json: &[u8]) -> Result<(FeatureLevel, State)> {
     }
     let json = serde_json::to_vec(&new)?;
     drop(new);
-    Ok((level, State::decode(&json)?))
+    let mut state = State::decode(&json)?;
+    urls.retain(|id, url| match state.conductors.get_mut(id) {
+        Some(conductor) => {
+            conductor.http_url = Some(url.clone());
+            false
+        }
+        None => true,
+    });
+    Ok((level, state, urls))
 }
 
 fn take<T: Default + for<'de> Deserialize<'de>>(object: &mut Object, name: &str) -> Result<T> {

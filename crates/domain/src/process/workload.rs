@@ -101,7 +101,7 @@ impl Workload {
         let wanted = node
             .filter(|_| self.holds_lease)
             .and_then(|node| effect(state, node, &self.conductor, self.incarnation));
-        self.admission.reserve(state.site().override_of(RESERVED_SLOTS).unwrap_or(0));
+        self.admission.reserve(state.site().setting(RESERVED_SLOTS).unwrap_or(0));
         let (has_slot, next) = self.admission.request(id, slot_request(node, wanted.as_ref()));
         let running = self.running.get(&id).map(|(_, effect)| effect);
         let waits = running.zip(wanted.as_ref()).is_some_and(|(old, new)| must_finish(old, new));

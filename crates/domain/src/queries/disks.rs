@@ -140,7 +140,6 @@ pub fn root_request(state: &State, node: &Node) -> RootRequest {
         relocation,
         volume: state.root_volume(node.id).cloned(),
         missing: state.missing_disks(node.id).to_vec(),
-        ..RootRequest::default()
     }
 }
 

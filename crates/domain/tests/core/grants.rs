@@ -36,6 +36,7 @@ fn order(world: &World, verb: Action) -> CommandBody {
 }
 
 fn check(world: &World, project: Option<&str>, body: &CommandBody) -> Result<(), String> {
+    let body = &world.command(project, body.clone()).unwrap().body;
     check_change(project, &world.state, world.subject, body).map_err(|it| it.to_string())
 }
 

@@ -207,7 +207,7 @@ fn failed_allocation_replaces_the_projects_oldest_at_the_limit() {
     world.expect(CommandBody::CreateAllocation { allocation: id(200), spec, node: None });
     // The oldest ones have the highest ids.
     (1..=102).rev().for_each(|number| assert!(!allocate(&mut world, number)));
-    let accepted = world.send(allocation_by_blue(0)).unwrap();
+    let accepted = world.send_as(Some("blue"), allocation_by_blue(0)).unwrap();
     assert_eq!(accepted.subject, Some(Subject::Allocation(id(0))));
     let kept: Vec<_> = (0..=200).filter(|it| world.state.allocation(id(*it)).is_some()).collect();
     assert_eq!(kept, (0..100).chain([200]).collect::<Vec<_>>());

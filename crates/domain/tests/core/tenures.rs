@@ -75,7 +75,7 @@ fn enable_automatic_lessee(world: &mut World) {
 
 fn start_instance(world: &mut World, project: &str) {
     world.update(info("project_id", project)).unwrap();
-    run(world, Action::Deploy(deployment().into()));
+    run(world, Action::Deploy(Box::new(DeployOrder { is_instance: true, ..deployment().into() })));
 }
 
 pub(crate) fn scenario() -> World {

@@ -27,7 +27,7 @@ pub(crate) async fn follow(api: Arc<Api>) {
         let site = api.site();
         let cluster_id = api.ledger.look(State::cluster_id);
         api.refresh_access();
-        telemetry::follow_site(site.commanded(settings::OTLP_ENDPOINT.name));
+        telemetry::follow_site(site.stated(settings::OTLP_ENDPOINT.name));
         while api.ledger.look(|it| Arc::ptr_eq(it.site(), &site) && it.cluster_id() == cluster_id) {
             sleep(FOLLOW_INTERVAL).await;
             if applied.changed().await.is_err() {

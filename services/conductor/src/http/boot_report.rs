@@ -111,13 +111,12 @@ pub(crate) fn conductor_urls(replica: &Replica, node: &Node, own: Option<&str>) 
     })
 }
 
-/// Records this conductor's URL, once the cluster can store it.
+/// Records this conductor's URL, once it is registered.
 pub(crate) async fn announce(cluster: Cluster, url: Option<String>) {
     let conductor = &cluster.own.id;
     let body = CommandBody::AnnounceHttpUrl { conductor: conductor.clone(), url: url.clone() };
-    let is_recorded = cluster
-        .replica
-        .until(|state| state.cluster_id().map(|_| state.http_url(conductor) == url.as_deref()));
+    let is_recorded =
+        cluster.replica.until(|state| Some(state.conductor(conductor)?.http_url == url));
     if !is_recorded.await
         && let Err(rejection) = cluster.propose(body).await
     {

@@ -1,5 +1,6 @@
 //! Chooses the NATS servers from the site's settings and the conductor's own file.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -35,7 +36,7 @@ impl Local {
         // Two destinations would each get a part of the events.
         let others_use_file =
             state.publishers().any(|(it, target)| it.id != *own && target == PublishTarget::File);
-        let config = match (state.site().commanded(settings::NATS_URL.name), &self.nats) {
+        let config = match (state.site().stated(settings::NATS_URL.name), &self.nats) {
             (Some(settings::OFF), _) => return None,
             (None, Some(config)) => return Some((PublishTarget::File, config.clone())),
             (None, None) if others_use_file => return None,
@@ -74,8 +75,9 @@ impl Local {
         let mut config = candidates
             .find(|config| settings::without_login(&config.url) == url)
             .unwrap_or_else(|| NatsConfig::new(url.to_owned()));
-        config.replicas =
-            state.site().override_of(settings::NATS_REPLICAS).unwrap_or(config.replicas);
+        let key = settings::NATS_REPLICAS;
+        let file = BTreeMap::from([(key.name.to_owned(), config.replicas.to_string())]);
+        config.replicas = state.site().configuration(&file).get(key).unwrap_or(1);
         config
     }
 }

@@ -49,7 +49,7 @@ impl SiteFollower {
                 ..SiteRules::default()
             };
             self.guard.follow(rules);
-            telemetry::follow_site(site.commanded(settings::OTLP_ENDPOINT.name));
+            telemetry::follow_site(site.stated(settings::OTLP_ENDPOINT.name));
             while self.replica.look(|state| Arc::ptr_eq(state.site(), &site)) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

@@ -6,7 +6,6 @@ use bessemer_domain::model::site::settings;
 
 use super::context::{Context, read};
 use super::job::{Failure, Job};
-use crate::config::AgentLimits;
 
 /// A conductor's file can have any number, and a deadline cannot.
 const BOOT_TIME_MAX: Duration = Duration::from_hours(365 * 24);
@@ -18,34 +17,31 @@ pub(super) struct BootTime {
     /// The setting that it comes from.
     pub(super) setting: &'static str,
     pub(super) is_of_conductor: bool,
+    pub(super) is_default: bool,
 }
 
 impl BootTime {
     pub(super) fn of(context: &Context, job: &Job) -> Result<Self, Failure> {
-        let (of_node, of_site) = read(context, job, |state, node| {
-            let is_set = state.site().settings.contains_key(settings::BOOT_SECONDS.name);
-            (node.spec.boot_time(), state.site().setting(settings::BOOT_SECONDS).filter(|_| is_set))
+        let (of_node, of_site, is_stated) = read(context, job, |state, node| {
+            let (site, key) = (state.site(), settings::BOOT_SECONDS);
+            let seconds = site.setting(key).unwrap_or_default();
+            (node.spec.boot_time(), Duration::from_secs(seconds), site.stated(key.name).is_some())
         })?;
-        let own = &context.settings.limits;
-        let (first, setting, is_of_conductor) = match (of_node?, of_site) {
+        let (of_node, of_file) = (of_node?, context.settings.limits.boot_seconds);
+        let is_default = of_node.is_none() && of_file.is_none() && !is_stated;
+        let (first, setting, is_of_conductor) = match (of_node, of_file) {
             (Some(time), _) => (time, "driver_info.boot_seconds", false),
-            (None, Some(seconds)) => (Duration::from_secs(seconds), SITE_SETTING, false),
-            (None, None) if is_default(own) => (own.boot(), SITE_SETTING, false),
-            (None, None) => {
-                (own.boot().min(BOOT_TIME_MAX), "the conductor's agent.boot_seconds", true)
+            (None, Some(seconds)) if !is_stated => {
+                let time = Duration::from_secs(seconds).min(BOOT_TIME_MAX);
+                (time, "the conductor's agent.boot_seconds", true)
             }
+            (None, _) => (of_site, "the site setting boot_seconds", false),
         };
-        Ok(Self { first, setting, is_of_conductor })
+        Ok(Self { first, setting, is_of_conductor, is_default })
     }
 
     /// Each retry waits half as long again as the try before.
     pub(super) fn after(self, failures: u32) -> Duration {
         (0..failures).fold(self.first, |time, _| (time * 3 / 2).max(Duration::from_secs(1)))
     }
-}
-
-const SITE_SETTING: &str = "the site setting boot_seconds";
-
-fn is_default(limits: &AgentLimits) -> bool {
-    limits.boot_seconds == AgentLimits::default().boot_seconds
 }

@@ -14,7 +14,6 @@ use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{deadline, machine, read_back};
 use crate::boots::Evidence;
-use crate::config::AgentLimits;
 
 /// The time for the BMC requests before a boot, and for the step's work after it.
 pub(super) const MARGIN: Duration = Duration::from_secs(300);
@@ -46,7 +45,7 @@ pub(super) async fn allow_boot(
 
 /// A simulated machine boots at once, so only a setting moves its deadline.
 fn needs_time(node: &Node, time: BootTime) -> bool {
-    !machine::is_simulated(node) || time.first != AgentLimits::default().boot()
+    !machine::is_simulated(node) || !time.is_default
 }
 
 /// Boots the machine with `boot` until `arrival` ends, at least twice. `awaited` names what the

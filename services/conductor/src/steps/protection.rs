@@ -4,9 +4,7 @@ use bessemer_domain::model::disks::Hints;
 use bessemer_domain::model::node::{DiskPolicy, Node, RaidLayout, Step};
 use bessemer_domain::model::survey::identity::stable_hints;
 use bessemer_domain::model::survey::protection::{for_devices, has_unmatched_id, is_unmatched};
-use bessemer_domain::model::survey::{
-    DiskRules, Fate, Location, RootRequest, Shortfall, Survey, near_miss,
-};
+use bessemer_domain::model::survey::{DiskRules, Fate, Location, Shortfall, Survey, near_miss};
 use bessemer_domain::queries::disks;
 use bessemer_domain::{Reason, State};
 use bessemer_hardware::WantedVolume;
@@ -124,13 +122,18 @@ pub(super) async fn for_agent(
         }
     }
     read(context, job, |state, node| {
-        let mut root =
-            RootRequest { replaced: state.replaced_system(node.id), ..RootRequest::default() };
         // The hints for a chosen disk may also describe one that it has replaced.
         let is_chosen = state.root_disk(node).is_some();
-        root.earlier = if is_chosen { seen.plain_disks() } else { state.known_disks(node) };
+        let earlier = if is_chosen { seen.plain_disks() } else { state.known_disks(node) };
         let left = state.left_disk(node).filter(|it| state.root_disk(node).as_ref() != Some(it));
-        policy_to_proto(rules, &root, left.as_ref(), state.previewed_disks(node.id))
+        let replaced = state.replaced_system(node);
+        policy_to_proto(
+            rules,
+            &earlier,
+            replaced.as_ref(),
+            left.as_ref(),
+            state.previewed_disks(node.id),
+        )
     })
 }
 

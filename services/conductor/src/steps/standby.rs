@@ -23,7 +23,7 @@ const HEAD_START: Duration = Duration::from_secs(2);
 const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn has_fast_track(context: &Context, node: &Node) -> Result<bool, Failure> {
-    let of_site = context.cluster.replica.look(|it| it.site().setting(FAST_TRACK)?.parse().ok());
+    let of_site = context.cluster.replica.look(|it| it.site().setting(FAST_TRACK));
     Ok(node.spec.fast_track()?.or(of_site).unwrap_or(context.settings.fast_track.enabled))
 }
 

@@ -85,7 +85,7 @@ pub(crate) fn plan(
     files: &Snapshot,
 ) -> Result<Option<DaemonPlan>, Error> {
     let unmanaged = files.get(FILE)?.filter(|text| !text.contains(BEGIN));
-    let is_set = view.is_some_and(|it| it.site.commanded(settings::BOOT_RANGE.name).is_some());
+    let is_set = view.is_some_and(|it| it.site.stated(settings::BOOT_RANGE.name).is_some());
     if unmanaged.is_some() && !is_set {
         return Ok(None);
     }

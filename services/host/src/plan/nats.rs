@@ -43,14 +43,12 @@ pub(crate) fn password(files: &Snapshot, user: &str) -> Result<String, Error> {
 pub(crate) fn is_offered(view: &View, by_default: bool) -> bool {
     // Its slot and its stream stay while events go elsewhere.
     let has_slot = view.site.servers(Service::Nats).any(|(id, _)| id == view.own.id);
-    view.site.commanded(settings::NATS_URL.name).map_or(by_default, |it| it == "hosts" || has_slot)
+    view.site.stated(settings::NATS_URL.name).map_or(by_default, |it| it == "hosts" || has_slot)
 }
 
 pub(crate) fn plan(dirs: &HostDirs, view: &View, files: &Snapshot) -> Result<DaemonPlan, Error> {
     let mut plan = DaemonPlan::OFF;
-    if view.site.value(settings::NATS_URL.name) != "hosts"
-        || !view.site.slots.contains_key(&Service::Nats)
-    {
+    if !view.site.has_own_nats() || !view.site.slots.contains_key(&Service::Nats) {
         return Ok(plan);
     }
     // Every host needs them, also one that runs no server.
@@ -113,7 +111,7 @@ impl Server {
             ] },
         });
         let was_limited = files.text(FILE)?.contains("max_file_store");
-        if was_limited || site.commanded(settings::NATS_LIMIT.name).is_some() {
+        if was_limited || site.stated(settings::NATS_LIMIT.name).is_some() {
             // By default this follows the free space at each start, and a stream with a higher
             // `max_bytes` would not load.
             config["jetstream"]["max_file_store"] = (1_u64 << 50).into();

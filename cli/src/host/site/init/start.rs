@@ -91,7 +91,7 @@ async fn until_services_run(
     for (service, name) in
         [(Service::Nats, manager::NATS), (Service::NetworkBoot, manager::NETWORK_BOOT)]
     {
-        let is_on = service != Service::Nats || site.value(settings::NATS_URL.name) == "hosts";
+        let is_on = service != Service::Nats || site.has_own_nats();
         while is_on && site.servers(service).any(|(id, _)| id == own.id) {
             let status = client.get_host_status(v1::GetHostStatusRequest::default()).await;
             let status = status.map_err(|_| stopped(systemd::MANAGER))?.into_inner();

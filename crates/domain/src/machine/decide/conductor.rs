@@ -60,6 +60,11 @@ pub(super) fn forget(state: &State, id: &ConductorId) -> Decision {
     Ok(events)
 }
 
+pub(super) fn announce_http_url(state: &State, id: &ConductorId, url: Option<String>) -> Decision {
+    known(state, id)?;
+    Ok(vec![(Subject::Cluster, Event::HttpUrlChanged { conductor: id.clone(), url })])
+}
+
 pub(super) fn announce_publishing(
     state: &State,
     id: &ConductorId,

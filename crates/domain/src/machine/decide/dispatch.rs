@@ -187,8 +187,7 @@ pub(super) fn dispatch(state: &State, command: &Command) -> Decision {
             Ok((*enabled != state.automated_clean()).then_some(event).into_iter().collect())
         }
         Body::AnnounceHttpUrl { conductor, url } => {
-            let event = Event::HttpUrlChanged { conductor: conductor.clone(), url: url.clone() };
-            Ok(vec![(Subject::Cluster, event)])
+            conductor::announce_http_url(state, conductor, url.clone())
         }
         Body::BindAgent { node, token_digest, held_digest } => {
             agent::bind(state, known(state, *node)?, token_digest, held_digest.as_deref())

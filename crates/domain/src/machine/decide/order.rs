@@ -108,6 +108,10 @@ pub(super) fn bind_deployment(
         else {
             continue;
         };
+        deployment.manifest_digest = match &node.deployment {
+            Some(repeated) if order.is_repeat => repeated.manifest_digest.clone(),
+            Some(_) | None => order.manifest_digest.clone(),
+        };
         added.extend(pin_content(&order.content, node, deployment));
         if let message @ Some(_) = order.first_boot_warning.clone() {
             added.push(Event::WarningChanged { topic: Topic::FirstBoot, message });

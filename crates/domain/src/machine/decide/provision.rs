@@ -1,12 +1,10 @@
 //! The provision verbs.
 
-use uuid::{Builder, Uuid, Version};
-
 use super::decision::Decision;
 use super::node::refuse_protected;
 use crate::machine::rules::cleaning::{interface_of, is_cleaned};
 use crate::machine::{Command, Event, State, Subject};
-use crate::model::ids::{CommandId, PlanId};
+use crate::model::ids::PlanId;
 use crate::model::node::{
     DeployInterface, Deployment, DeploymentSpec, Node, NodeSpec, POWER_CHANGE_LIMIT, Plan,
     PlanKind, PlannedStep, PowerTarget, ProvisionState, Step, Trigger, Verb, check_clean_steps,
@@ -58,12 +56,9 @@ pub(super) fn decide(state: &State, command: &Command, node: &Node, verb: &Actio
             if name == Verb::Rebuild {
                 refuse_protected(node, name.as_str())?;
             }
-            let (id, spec) = match order.is_repeat {
-                true => repeated(state, node, command.id)?,
-                false => (command.id, order.spec.clone()),
-            };
+            let spec = if order.is_repeat { &repeated(state, node)? } else { &order.spec };
             let labels = state.labels_of(node, command.project.as_deref(), verb);
-            deploy(state, command.id, node, name, id, &spec, labels.as_ref())?
+            deploy(state, command.id, node, name, spec, labels.as_ref())?
         }
         Action::Undeploy => {
             refuse_protected(node, name.as_str())?;
@@ -184,7 +179,7 @@ pub(super) fn deploy_in_turn(
     if awaits_boot && spec.detected().deploy_interface != DeployInterface::Ramdisk {
         spec.config_drive.get_or_insert_default();
     }
-    let mut events = deploy(state, id, node, verb, id, &spec, order.labels.as_ref())?;
+    let mut events = deploy(state, id, node, verb, &spec, order.labels.as_ref())?;
     for event in &mut events {
         if awaits_boot && let Event::PlanStarted { plan } = event {
             let wait = Step::WaitForBoot(DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS);
@@ -201,27 +196,14 @@ fn replaced(node: &Node, verb: Verb, to: ProvisionState, plan: Plan) -> Vec<Even
     events
 }
 
-/// The id and the request for a repeat of the node's deployment. The request is the stored one,
-/// whose sealed values are those of its source's rights. Version 8 ids come from `bessemer apply`, which
-/// recognises the running deployment by their first half, a digest of the manifest's request. That
-/// half is preserved.
-fn repeated(
-    state: &State,
-    node: &Node,
-    command: CommandId,
-) -> Result<(PlanId, DeploymentSpec), Invalid> {
-    let (Some(held), Some(spec)) = (&node.deployment, state.repeated_request(node)) else {
+/// The request for a repeat of the node's deployment. It is the stored one, because the rights to
+/// its sources follow from its sealed values.
+fn repeated(state: &State, node: &Node) -> Result<DeploymentSpec, Invalid> {
+    let Some(spec) = state.repeated_request(node) else {
         let reason = format!("is required: node {} holds none to repeat", node.label());
         return Err(Invalid::new("deployment", "", reason));
     };
-    state.check_repeat(node)?;
-    if held.id.as_uuid().get_version() != Some(Version::Custom) {
-        return Ok((command, spec));
-    }
-    let (digest, _) = held.id.as_uuid().as_u64_pair();
-    let (_, random) = command.as_uuid().as_u64_pair();
-    let bytes = Uuid::from_u64_pair(digest, random).into_bytes();
-    Ok((PlanId::new(Builder::from_custom_bytes(bytes).into_uuid()), spec))
+    state.check_repeat(node).map(|()| spec)
 }
 
 /// Aborts the work in progress. If the work has ended without returning the machine to its deployed
@@ -365,10 +347,9 @@ fn clean(
 
 fn deploy(
     state: &State,
-    plan: PlanId,
+    id: PlanId,
     node: &Node,
     verb: Verb,
-    id: PlanId,
     spec: &DeploymentSpec,
     labels: Option<&InheritedLabels>,
 ) -> Result<Vec<Event>, RequestError> {
@@ -377,7 +358,7 @@ fn deploy(
     })?;
     let mut events = vec![checked_request(state, id, node, verb, spec)?];
     state.check_same_tenant(node, labels)?;
-    let plan = state.deploy_plan(plan, node, spec);
+    let plan = state.deploy_plan(id, node, spec);
     events.extend(deployment_started(node, node.provision.state, verb, plan));
     Ok(events)
 }

@@ -453,6 +453,9 @@ pub enum Event {
         spec: Box<AllocationSpec>,
         /// The allocated node, or the error.
         outcome: AllocationOutcome,
+        /// The condition that left no node, such as `traits`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        failed_condition: Option<String>,
     },
     /// An allocation's name or `extra` changed.
     #[serde(rename = "allocation.updated")]

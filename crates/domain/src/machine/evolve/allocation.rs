@@ -7,7 +7,7 @@ use crate::model::ids::AllocationId;
 impl State {
     #[expect(clippy::wildcard_enum_match_arm, reason = "other events only count as a change")]
     pub(crate) fn fold_allocation(&mut self, id: AllocationId, record: &EventRecord) {
-        if let Event::AllocationCreated { spec, outcome } = &record.event {
+        if let Event::AllocationCreated { spec, outcome, failed_condition } = &record.event {
             self.deleted_allocations.remove(&id);
             self.forgotten_allocations.remove(&id);
             let created = Allocation {
@@ -17,6 +17,7 @@ impl State {
                 outcome: outcome.clone(),
                 created_at: record.at,
                 updated_at: record.at,
+                failed_condition: failed_condition.clone(),
                 membership: None,
                 expiry: None,
             };

@@ -37,7 +37,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::ids::{NodeId, NodeName};
 use crate::model::node::StoredRequest;
 use crate::model::node::{
-    DriveSlot, Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState,
+    Deployment, DriveSlot, Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState,
 };
 use crate::model::{EventHash, Timestamp};
 
@@ -137,6 +137,14 @@ impl NodeRecord {
     /// Frees parts that are all empty.
     pub(crate) fn shrink(&mut self) {
         self.parts.take_if(|parts| **parts == *Parts::empty());
+    }
+
+    /// Changes each recorded deployment.
+    pub(crate) fn change_deployments(&mut self, change: impl Fn(&mut Deployment)) {
+        let parts = Arc::make_mut(self.parts.get_or_insert_default());
+        for slot in [DriveSlot::Current, DriveSlot::System, DriveSlot::Earlier] {
+            parts.deployment_mut(Arc::make_mut(&mut self.node), slot).into_iter().for_each(&change);
+        }
     }
 
     pub(crate) fn set_request(&mut self, slot: DriveSlot, request: StoredRequest) {

@@ -85,7 +85,7 @@ impl Parts {
         }
     }
 
-    fn deployment_mut<'a>(
+    pub(crate) fn deployment_mut<'a>(
         &'a mut self,
         node: &'a mut Node,
         slot: DriveSlot,

@@ -8,7 +8,7 @@ use crate::model::node::{DeploymentSpec, Disk, DiskPolicy, Node};
 use crate::model::survey::identity::{
     Recognized, describing_hints, id_hint, recognize, stable_hints,
 };
-use crate::model::survey::{Home, Place, PreviewedDisks, Replaced, RootVolume, Survey, Writer};
+use crate::model::survey::{Home, Place, PreviewedDisks, RootVolume, Survey, Writer};
 
 impl State {
     /// The disk of the node's deployment, once that is chosen.
@@ -104,15 +104,11 @@ impl State {
         self.storage(node.id).system.is_replaced()
     }
 
-    /// The system that the node's deployment replaces.
+    /// The place of the system that the node's deployment replaces, if it replaces one.
     #[must_use]
-    pub fn replaced_system(&self, node: NodeId) -> Option<Replaced> {
-        let node = self.node(node).filter(|it| self.replaces_system(it))?;
-        let is_written = |it: Home| it.place != Place::Unknown(Writer::Adoption);
-        Some(Replaced {
-            disks: self.former_disk(node).into_iter().collect(),
-            was_written: self.home(node).is_some_and(is_written),
-        })
+    pub fn replaced_system(&self, node: &Node) -> Option<Place> {
+        let place = self.former_disk(node).map_or(Place::Unknown(Writer::Adoption), Place::Disk);
+        self.replaces_system(node).then_some(place)
     }
 
     /// The disk of the system that the node's deployment replaces, even once another is written.

@@ -33,7 +33,7 @@ impl State {
     pub fn is_observe_only(&self, spec: &NodeSpec) -> bool {
         own_setting(spec)
             .unwrap_or(Some(true))
-            .or_else(|| self.site.override_of(OBSERVE_ONLY))
+            .or_else(|| self.site.setting(OBSERVE_ONLY))
             .unwrap_or_default()
     }
 

@@ -58,6 +58,9 @@ pub struct Allocation {
     pub created_at: Timestamp,
     /// The time of the last change.
     pub updated_at: Timestamp,
+    /// The condition that left no node, if it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_condition: Option<String>,
     /// Its group, if it was created with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub membership: Option<Membership>,

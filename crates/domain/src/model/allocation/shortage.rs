@@ -1,6 +1,4 @@
 //! The reason for which an allocation finds too few nodes.
-//!
-//! Events store its text in `AllocationOutcome`, so the wording never changes.
 
 use crate::model::{Cause, Details, Invalid, RequestError};
 

@@ -19,8 +19,7 @@ use crate::model::ids::CommandId;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Deployment {
-    /// The id of the command that requested it; in a rollout, derived from that id and the node. A
-    /// deployment that repeats a manifest's deployment keeps the first half of that one's id.
+    /// The id of the command that requested it; in a rollout, derived from that id and the node.
     pub id: CommandId,
     /// The request, as resolved for this node.
     pub spec: DeploymentSpec,
@@ -48,6 +47,9 @@ pub struct Deployment {
     /// The addresses from which the deployed system reported in, if it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addresses: Option<Vec<std::net::IpAddr>>,
+    /// A client's digest of the manifest that describes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest_digest: Option<String>,
 }
 
 impl DeploymentSpec {
@@ -86,6 +88,7 @@ impl Deployment {
             ks_template: None,
             installer: None,
             addresses: None,
+            manifest_digest: None,
         }
     }
 

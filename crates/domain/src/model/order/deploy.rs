@@ -17,6 +17,7 @@ pub struct DeployRequest {
     pub reset: Reset,
     pub options: DeployOptions,
     pub origin: Origin,
+    pub manifest_digest: Option<String>,
 }
 
 /// The actions that bring a deployment.
@@ -81,6 +82,9 @@ pub struct DeployOrder {
     /// Whether `spec` is the node's last request.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_repeat: bool,
+    /// A client's digest of the manifest that describes it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub manifest_digest: Option<String>,
 }
 
 impl DeployRequest {
@@ -88,7 +92,7 @@ impl DeployRequest {
     #[must_use]
     pub fn new(verb: DeployVerb, input: Option<DeploymentInput>) -> Self {
         let (reset, options, origin) = Default::default();
-        Self { verb, input, reset, options, origin }
+        Self { verb, input, reset, options, origin, manifest_digest: None }
     }
 }
 
@@ -126,6 +130,7 @@ impl From<DeploymentSpec> for DeployOrder {
             labels: None,
             is_instance: false,
             is_repeat: false,
+            manifest_digest: None,
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use super::settings::{Key, definition};
-use super::{Site, Source};
+use super::{Setting, Site, Source};
 
 static NO_FILE: BTreeMap<String, String> = BTreeMap::new();
 
@@ -15,30 +15,45 @@ pub struct Configuration<'a> {
     file: &'a BTreeMap<String, String>,
 }
 
+/// Where the value of a setting comes from. The first of these that has one applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    Command,
+    /// The process's own configuration file.
+    OwnFile,
+    /// The file of this member, which has reported it.
+    FileOf(u64),
+    /// A file that no longer has the key.
+    EarlierFile,
+    Default,
+}
+
 impl<'a> Configuration<'a> {
-    /// The value of the setting with this name, as text.
-    ///
-    /// A command comes first, then the process's own file, then the value that another member's
-    /// file has recorded, then the default.
+    /// The value of the setting with this name as text, and its origin.
     #[must_use]
-    pub fn text(self, name: &str) -> &'a str {
+    pub fn entry(self, name: &str) -> (&'a str, Origin) {
         match (self.site.settings.get(name), self.file.get(name)) {
-            (Some(recorded), _) if recorded.source == Source::Command => &recorded.value,
-            (_, Some(own)) => own,
-            (Some(recorded), None) => &recorded.value,
-            (None, None) => definition(name).map_or("", |it| it.default),
+            (Some(Setting { value, source: Source::Command }), _) => (value, Origin::Command),
+            (_, Some(own)) => (own, Origin::OwnFile),
+            (Some(Setting { value, source: Source::File(id) }), None) => {
+                (value, Origin::FileOf(*id))
+            }
+            (Some(Setting { value, source: Source::FormerFile }), None) => {
+                (value, Origin::EarlierFile)
+            }
+            (None, None) => (definition(name).map_or("", |it| it.default), Origin::Default),
         }
     }
 
     /// The value of a setting. `None` if it is off.
     #[must_use]
     pub fn get<T: FromStr>(self, key: Key<T>) -> Option<T> {
-        key.parse(self.text(key.name))
+        key.parse(self.entry(key.name).0)
     }
 }
 
 impl Site {
-    /// The effective configuration of a process whose own file has the site settings `file`.
+    /// The configuration of a process whose own file has the site settings `file`.
     #[must_use]
     pub const fn configuration<'a>(
         &'a self,
@@ -47,7 +62,7 @@ impl Site {
         Configuration { site: self, file }
     }
 
-    /// The value of a setting that the caller's file cannot have. `None` if it is off.
+    /// [`Configuration::get`] for a setting that the caller's file cannot have.
     #[must_use]
     pub fn setting<T: FromStr>(&self, key: Key<T>) -> Option<T> {
         self.configuration(&NO_FILE).get(key)
@@ -55,21 +70,23 @@ impl Site {
 
     /// [`Self::setting`] as text, by name.
     #[must_use]
-    pub fn value(&self, key: &str) -> &str {
-        self.configuration(&NO_FILE).text(key)
+    pub fn value(&self, name: &str) -> &str {
+        self.configuration(&NO_FILE).entry(name).0
     }
 
-    /// The value that a command has set, for a process whose file has the setting in another form.
+    /// [`Self::value`], unless that is only the default.
     #[must_use]
-    pub fn override_of<T: FromStr>(&self, key: Key<T>) -> Option<T> {
-        key.parse(self.commanded(key.name)?)
+    pub fn stated(&self, name: &str) -> Option<&str> {
+        match self.configuration(&NO_FILE).entry(name) {
+            (_, Origin::Default) => None,
+            (value, _) => Some(value),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::site::Setting;
     use crate::model::site::settings::IMAGE_COPIES;
 
     #[test]

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Site, Token};
 use crate::model::ids::Incarnation;
 use crate::model::{Cause, Invalid, RequestError, Timestamp};
+use std::collections::BTreeMap;
 
 /// The number of hosts that run each optional service.
 pub const SLOTS: usize = 3;
@@ -253,10 +254,9 @@ impl Site {
     /// The gRPC URLs of the image caches, for a process whose file lists `configured`.
     #[must_use]
     pub fn image_caches(&self, configured: &[String]) -> Vec<String> {
-        let listed: Option<Vec<_>> = self
-            .commanded(super::settings::IMAGE_CACHES.name)
-            .map(|urls| urls.split_terminator(',').map(str::to_owned).collect());
-        self.urls(ports::IMAGE_CACHE, listed.as_deref().unwrap_or(configured))
+        let key = super::settings::IMAGE_CACHES;
+        let file = BTreeMap::from([(key.name.to_owned(), configured.join(","))]);
+        self.urls(ports::IMAGE_CACHE, &self.configuration(&file).get(key).unwrap_or_default().0)
     }
 
     /// The hosts that run a service, in order. A retired one is listed until it is replaced.

@@ -9,6 +9,7 @@ mod images;
 mod network_settings;
 mod outside;
 mod setting_kinds;
+mod setting_values;
 pub mod settings;
 mod tokens;
 
@@ -19,12 +20,13 @@ use serde::{Deserialize, Serialize};
 pub use self::change::SiteChange;
 pub use self::command::SiteCommand;
 
-pub use self::configuration::Configuration;
+pub use self::configuration::{Configuration, Origin};
 pub use self::hosts::{
     Credential, Host, HostState, Issuer, JoinToken, Phase, Reboot, Rotation, SLOTS, Service, ports,
 };
 pub use self::images::ImageName;
 pub use self::outside::OF_SETTINGS;
+pub use self::setting_values::{List, NatsServers};
 pub use self::settings::{Setting, Source};
 pub use self::tokens::{Grant, Token};
 
@@ -55,5 +57,3 @@ pub struct Site {
     /// The URLs of the caches that missed an eviction, by image id.
     pub pending_evictions: BTreeMap<String, BTreeSet<String>>,
 }
-
-impl Site {}

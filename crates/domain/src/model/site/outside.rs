@@ -1,7 +1,7 @@
 //! The settings for servers outside the site. Their secrets stay out of the log: host managers hand
 //! them to each other, and write them to files.
 
-use super::settings::{self, Key};
+use super::settings;
 use super::{Credential, Site};
 use crate::model::Invalid;
 
@@ -16,14 +16,14 @@ pub const OF_SETTINGS: [(Credential, &str); 6] = [
 ];
 
 /// The settings whose keys begin with the first text have no effect without the second.
-const PREREQUISITES: [(&str, Key<String>); 7] = [
-    (settings::NO_PROXY.name, settings::PROXY),
-    ("s3.", settings::S3_ENDPOINT),
-    (settings::S3_KEY_ID.name, settings::S3_SECRET),
-    (settings::S3_SECRET.name, settings::S3_KEY_ID),
-    ("oidc.", settings::OIDC_ISSUER),
-    (settings::OIDC_ISSUER.name, settings::OIDC_AUDIENCE),
-    (settings::OIDC_ISSUER.name, settings::OIDC_ROLES),
+const PREREQUISITES: [(&str, &str); 7] = [
+    (settings::NO_PROXY.name, settings::PROXY.name),
+    ("s3.", settings::S3_ENDPOINT.name),
+    (settings::S3_KEY_ID.name, settings::S3_SECRET.name),
+    (settings::S3_SECRET.name, settings::S3_KEY_ID.name),
+    ("oidc.", settings::OIDC_ISSUER.name),
+    (settings::OIDC_ISSUER.name, settings::OIDC_AUDIENCE.name),
+    (settings::OIDC_ISSUER.name, settings::OIDC_ROLES.name),
 ];
 
 impl Credential {
@@ -38,7 +38,7 @@ impl Site {
     /// The values of `proxy` and `no_proxy`, if a command has set the first. Either may be `off`.
     #[must_use]
     pub fn proxy(&self) -> Option<(&str, &str)> {
-        Some((self.commanded(settings::PROXY.name)?, self.value(settings::NO_PROXY.name)))
+        Some((self.stated(settings::PROXY.name)?, self.value(settings::NO_PROXY.name)))
     }
 
     /// Checks that the setting `key`, which has just been set, can have its effect.
@@ -46,9 +46,10 @@ impl Site {
     /// # Errors
     /// If it needs another setting that is off.
     pub fn check_prerequisites(&self, key: &str) -> Result<(), Invalid> {
-        let is_on = self.commanded(key).is_some_and(|it| it != settings::OFF);
-        let mut needed = PREREQUISITES.iter().filter(|it| is_on && key.starts_with(it.0));
-        match needed.find(|it| self.setting(it.1).is_none()) {
+        let is_on = |name: &str| !matches!(self.stated(name), None | Some("" | settings::OFF));
+        let mut needed =
+            PREREQUISITES.iter().filter(|(start, _)| is_on(key) && key.starts_with(start));
+        match needed.find(|(_, other)| !is_on(other)) {
             Some((_, other)) => {
                 Err(Invalid::new(key, "", format!("needs {other}; set both in one command")))
             }

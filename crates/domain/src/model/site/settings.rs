@@ -6,10 +6,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::Site;
 use super::grants::GrantKind;
 use super::network_settings::NetworkKind;
 use super::setting_kinds::Kind;
+use super::{List, NatsServers, Site};
 use crate::model::Invalid;
 use crate::model::erasure::Level;
 use crate::model::network::{Network, Switchport};
@@ -102,7 +102,7 @@ macro_rules! settings {
                 if let Kind::Number(min, max) = $kind {
                     values.extend([min.to_string(), max.to_string()]);
                 }
-                for value in values.iter().filter(|value| *value != OFF && !value.is_empty()) {
+                for value in values.iter().filter(|value| ![OFF, "", "all"].contains(&value.as_str())) {
                     assert!($name.parse(value).is_some(), "{} = {value}", $key);
                 }
             )+
@@ -140,7 +140,7 @@ settings! {
     /// Runbooks; a node's baseline is the first that suits its traits, or else that of cleaning.
     BASELINES<String>: "firmware.baselines" = OFF, Kind::RunbookList;
     /// The deploy interfaces that nodes may use.
-    DEPLOY_INTERFACES<String>: "enabled_deploy_interfaces" = "all", Kind::DeployInterfaces;
+    DEPLOY_INTERFACES<List<DeployInterface> >: "enabled_deploy_interfaces" = "all", Kind::DeployInterfaces;
     /// The deploy interface of new nodes that name none.
     DEFAULT_DEPLOY_INTERFACE<DeployInterface>: "default_deploy_interface" = OFF, Kind::DeployInterface;
     /// The deploy interfaces that are granted to projects, as PROJECT:INTERFACE; `*` matches all.
@@ -186,7 +186,7 @@ settings! {
     /// The least silence before voters elect a new leader. Applies when an API service restarts.
     ELECTION_TIMEOUT<u64>: "raft.election_timeout_milliseconds" = "1000", Kind::Number(200, 60_000);
     /// The gRPC URLs of image caches other than those of the hosts.
-    IMAGE_CACHES<String>: "image_caches" = "", Kind::Urls;
+    IMAGE_CACHES<List<String> >: "image_caches" = "", Kind::Urls;
     /// The number of caches that hold each image.
     IMAGE_COPIES<u32>: "image_copies" = "2", Kind::Number(1, 100);
     /// Whether machines that are given the same image in one project pass it on to each other.
@@ -194,7 +194,7 @@ settings! {
     /// How long an image server may be silent before a cache retries.
     SOURCE_TIMEOUT<u32>: "image_source_timeout_seconds" = "30", Kind::Number(1, 3600);
     /// The NATS servers that receive events: URLs, `hosts` for the hosts' own servers, or `off`.
-    NATS_URL<String>: "nats.url" = "hosts", Kind::NatsUrls;
+    NATS_URL<NatsServers>: "nats.url" = "hosts", Kind::NatsUrls;
     /// The number of replicas with which the stream is created on external servers.
     NATS_REPLICAS<usize>: "nats.replicas" = "1", Kind::Number(1, 5);
     /// The size limit of the stream on the hosts' servers, which then also follows the retention.
@@ -254,7 +254,7 @@ settings! {
     /// The login at that bucket, in the form of AWS's `credentials` file.
     BACKUP_S3_CREDENTIALS<String>: "backup.s3_credentials" = OFF, Kind::HeldByHosts;
     /// Whether agents keep running between operations. Unless set, conductors' files decide.
-    FAST_TRACK<String>: "fast_track.enabled" = "", Kind::Boolean;
+    FAST_TRACK<bool>: "fast_track.enabled" = "", Kind::Boolean;
     /// The HTTP proxy for requests to servers outside the site. It may have a login.
     PROXY<String>: "proxy" = OFF, Kind::Url;
     /// The hosts, domains, addresses and networks that bypass the proxy.
@@ -274,9 +274,9 @@ settings! {
     /// The required claim `aud`, which is also the client id for the dashboard's sign-in.
     OIDC_AUDIENCE<String>: "oidc.audience" = OFF, Kind::Text;
     /// The roles of the provider's groups, as GROUP:ROLE,GROUP:ROLE.
-    OIDC_ROLES<String>: "oidc.roles" = OFF, Kind::Roles;
+    OIDC_ROLES<List<String> >: "oidc.roles" = OFF, Kind::Roles;
     /// The scopes for the dashboard's sign-in.
-    OIDC_SCOPES<String>: "oidc.scopes" = "openid,profile", Kind::Text;
+    OIDC_SCOPES<List<String> >: "oidc.scopes" = "openid,profile", Kind::Text;
     /// The claim that holds the groups.
     OIDC_GROUPS_CLAIM<String>: "oidc.groups_claim" = "groups", Kind::Text;
     /// The claim that holds the user's name.
@@ -335,17 +335,23 @@ pub fn without_login(urls: &str) -> String {
 }
 
 impl Site {
-    /// The value of a setting, if a command has set it.
+    /// Whether events go to other NATS servers than the hosts' own.
     #[must_use]
-    pub fn commanded(&self, key: &str) -> Option<&str> {
-        self.settings.get(key).filter(|it| it.source == Source::Command).map(|it| it.value.as_str())
+    pub fn has_external_nats(&self) -> bool {
+        matches!(self.setting(NATS_URL), Some(NatsServers::External(_)))
+    }
+
+    /// Whether they go to the hosts' own.
+    #[must_use]
+    pub fn has_own_nats(&self) -> bool {
+        self.setting(NATS_URL) == Some(NatsServers::Hosts)
     }
 
     /// Those of [`FOR_NEW_SITES`] that would apply, and on which no operator has decided.
     pub fn recommended_settings(&self) -> impl Iterator<Item = (&str, &str)> {
-        let is_external = self.value(NATS_URL.name).contains("://");
+        let is_external = self.has_external_nats();
         FOR_NEW_SITES.into_iter().filter(move |(key, _)| {
-            self.commanded(key).is_none() && !(is_external && *key == NATS_LIMIT.name)
+            self.stated(key).is_none() && !(is_external && *key == NATS_LIMIT.name)
         })
     }
 

@@ -152,8 +152,8 @@ pub fn plan(survey: &Survey, given: &DiskRules, work: &Work) -> DiskPlan {
     let mut refusals = Vec::from_iter(doubt.clone());
     let flags = disk_flags(survey, rules, &mut refusals);
     let erases = work.others == Fate::Erased;
-    let request = work.root.clone().map(|it| it.resolved(survey));
-    let root = request.map(|it| root::choose(survey, &flags, given, &it, erases));
+    let root =
+        work.root.as_ref().map(|request| root::choose(survey, &flags, given, request, erases));
     let root = root.and_then(|chosen| chosen.map_err(|it| refusals.push(it)).ok());
     // Whichever disks the protection means, such a write does not touch their data.
     if work.others == Fate::Kept && root.is_some_and(|it| it.is_harmless) {

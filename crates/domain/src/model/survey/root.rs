@@ -10,11 +10,11 @@
 //! software array with `is_root_volume: true` comes first there. One with `false` needs hints that
 //! select it, and no other disk.
 
-use super::identity::{has_other_ids, has_similar_size, missing, stable_hints};
+use super::identity::{has_other_ids, has_similar_size, stable_hints};
 use super::plan::DiskFlags;
 use super::root_refusal as refusal;
 use super::{
-    DiskRules, Home, Place, Replaced, RootVolume, Selector, Shortfall, Source, Survey, Writer, list,
+    DiskRules, Home, Place, RootVolume, Selector, Shortfall, Source, Survey, Writer, list,
 };
 use crate::model::Problem;
 use crate::model::disks::{Hints, ROOT_BYTES_MIN, has_operator, root_candidates};
@@ -45,12 +45,6 @@ pub struct RootRequest {
     pub missing: Vec<Disk>,
     /// Whether the disk was accepted before, even if it has a cluster file system.
     pub is_own: bool,
-    /// The disk that the deployment must stay on. See [`Self::resolved`].
-    pub kept: Option<Disk>,
-    /// The disks of earlier boots. See [`Self::resolved`].
-    pub earlier: Vec<Disk>,
-    /// The system that a rebuild replaces. See [`Self::resolved`].
-    pub replaced: Option<Replaced>,
 }
 
 /// The rule by which a deployment may leave the system's disk.
@@ -64,25 +58,15 @@ pub enum Relocation {
     ToBlank,
     /// The request has dropped it, so that it is no better than a blank disk.
     Reset,
-    /// Not at all. An agent's task asks for this with `kept`.
+    /// Not at all.
     Never,
 }
 
 impl RootRequest {
-    /// An agent's task describes the history by `kept`, `earlier` and
-    /// `replaced`. This converts them to the fields that the rules read.
-    #[must_use]
-    pub fn resolved(mut self, survey: &Survey) -> Self {
-        self.missing.extend(missing(&std::mem::take(&mut self.earlier), &survey.plain_disks()));
-        if let Some(replaced) = self.replaced.take() {
-            self.home = Some(replaced.home());
-            self.relocation = Relocation::Reset;
-        }
-        if let Some(kept) = self.kept.take() {
-            self.home = Some(Home::new(Place::Disk(kept), self.hints.clone()));
-            self.relocation = Relocation::Never;
-        }
-        self
+    /// Holds the deployment to this disk, which its hints have chosen before.
+    pub fn stay_on(&mut self, disk: Disk) {
+        self.home = Some(Home::new(Place::Disk(disk), self.hints.clone()));
+        self.relocation = Relocation::Never;
     }
 
     /// The hints for this boot. The WWN of the root volume also names one that was made again, and

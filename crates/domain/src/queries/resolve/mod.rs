@@ -66,6 +66,7 @@ pub fn resolve(
     let Draft { request, rebuild, mut warnings, .. } = draft;
     order.reset = request.reset;
     order.options = request.options;
+    order.manifest_digest = request.manifest_digest;
     order.is_instance = request.origin != Origin::Caller;
     let (mut replaces, mut same_content) = (None, None);
     if let Some(rebuild) = rebuild {

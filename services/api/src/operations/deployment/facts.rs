@@ -6,7 +6,7 @@ use bessemer_domain::model::node::{
     ImageSpec, Node, glance_image,
 };
 use bessemer_domain::model::order::{DeployOrder, DeploymentInput, Origin};
-use bessemer_domain::model::site::settings;
+use bessemer_domain::model::site::{List, settings};
 use bessemer_domain::queries::resolve::Facts;
 use bessemer_domain::{Invalid, Remedy, RequestError};
 use bessemer_proto::v1;
@@ -221,13 +221,13 @@ impl Api {
         field: &str,
         interface: DeployInterface,
     ) -> Result<(), Invalid> {
-        let enabled: String = self.setting(settings::DEPLOY_INTERFACES).unwrap_or_default();
-        let names: Vec<_> = enabled.split(',').collect();
-        if enabled == "all" || names.iter().any(|name| name.parse().ok() == Some(interface)) {
+        // The default, `all`, is no list.
+        let Some(List(enabled)) = self.setting(settings::DEPLOY_INTERFACES) else { return Ok(()) };
+        if enabled.contains(&interface) {
             return Ok(());
         }
-        let reason =
-            format!("is not among the enabled_deploy_interfaces of the site: {}", names.join(", "));
+        let names = Vec::from_iter(enabled.iter().map(|it| it.as_str())).join(", ");
+        let reason = format!("is not among the enabled_deploy_interfaces of the site: {names}");
         Err(Invalid::new(field, interface.as_str(), reason))
     }
 }

@@ -24,7 +24,7 @@ impl Api {
     /// a command has asked for that.
     pub(crate) fn seals_drives(&self) -> bool {
         self.setting(SEAL_CONFIG_DRIVES) == Some(true)
-            && (self.keys.is_some() || self.site().commanded(SEAL_CONFIG_DRIVES.name).is_some())
+            && (self.keys.is_some() || self.site().stated(SEAL_CONFIG_DRIVES.name).is_some())
     }
 
     /// Refuses a sealed text that the command's node does not have already. Its ciphertext is bound to

@@ -12,6 +12,7 @@ use super::finding::{Finding, Subject, examples, listed};
 use super::observations::Observations;
 use crate::operations::site::FREE_BYTES_MIN;
 use crate::operations::site::inventory::Inventory;
+use bessemer_domain::model::site::Origin;
 
 /// Less free space than this, or than a tenth, is a warning.
 const FREE_BYTES_LOW: u64 = 2 << 30;
@@ -72,7 +73,7 @@ impl ExaminedSite<'_> {
             let values = listed(
                 by_value.iter().map(|(value, ids)| format!("`{value}` on member {}", listed(ids))),
             );
-            if let Some(value) = site.commanded(key) {
+            if let (value, Origin::Command) = site.configuration(&BTreeMap::new()).entry(key) {
                 for (other, ids) in by_value.iter().filter(|(other, _)| **other != value) {
                     let message = format!(
                         "{key} is `{value}`, which overrides `{other}` in the file of member {}",

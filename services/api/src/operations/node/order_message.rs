@@ -46,15 +46,7 @@ impl Api {
         requester: &Requester,
         request: v1::DeployNodeRequest,
     ) -> Result<v1::Node, RequestError> {
-        let (caller, request) = requester.identify("adopt_node", request)?;
-        let given =
-            request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
-        // An adoption writes no config drive, so its content is not checked.
-        let adoption =
-            DeployRequest::new(DeployVerb::Adopt, Some(deployment::input_from_proto(&given)?));
-        let action = Requested::Deployment(Box::new(adoption), Checks::AtOnce);
-        let request = OrderRequest::new(request.node, request.version, action);
-        self.place_order(requester, caller, request).await
+        self.submit_action(requester, "adopt_node", request, Message::Adopt).await
     }
 
     pub(crate) async fn deploy_node(
@@ -128,6 +120,7 @@ pub(super) async fn parse(
     let mut request = Box::pin(parse_action(action)).await?;
     if let Requested::Deployment(deployment, _) = &mut request.action {
         (deployment.reset, deployment.options) = (reset, options);
+        deployment.manifest_digest = manifest_digest(&order.manifest_digest)?;
         if order.exact_boot_timeout {
             deployment.input.iter_mut().for_each(make_timeout_exact);
         }
@@ -153,6 +146,16 @@ pub(crate) fn make_timeout_exact(input: &mut DeploymentInput) {
 async fn parse_action(message: Message) -> Result<OrderRequest, RequestError> {
     let header = message.header();
     let action = match message {
+        Message::Adopt(request) => {
+            let spec =
+                request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
+            // An adoption writes no config drive, so its content is not checked.
+            let input = Some(deployment::input_from_proto(&spec)?);
+            Requested::Deployment(
+                Box::new(DeployRequest::new(DeployVerb::Adopt, input)),
+                Checks::AtOnce,
+            )
+        }
         Message::Deploy(request) => deploy(DeployVerb::Deploy, request.deployment).await?,
         Message::ProvideAndDeploy(request) => {
             deploy(DeployVerb::ProvideAndDeploy, request.deployment).await?
@@ -244,4 +247,12 @@ fn allocation_condition(
         Err(_) => AllocationId::new(Uuid::nil()),
     };
     Ok(Some(AllocationCondition::Is(id)))
+}
+
+fn manifest_digest(text: &str) -> Result<Option<String>, Invalid> {
+    match text.len() {
+        0 => Ok(None),
+        ..=64 => Ok(Some(text.to_owned())),
+        _ => Err(Invalid::new("manifest_digest", "", "is longer than 64 characters")),
+    }
 }

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use bessemer_access::{SiteToken, token_hash};
 use bessemer_domain::model::ids::ConductorId;
-use bessemer_domain::model::site::{
-    Host, HostState, Issuer, Service, Site, SiteCommand, ports, settings,
-};
+use bessemer_domain::model::site::{Host, HostState, Issuer, Service, Site, SiteCommand, ports};
 use bessemer_domain::{CommandBody, ErrorKind, Invalid, RequestError};
 use bessemer_proto::{message, v1};
 use futures::future::join_all;
@@ -286,7 +284,7 @@ impl Api {
     async fn lagging_nats_host(&self, retiring: u64) -> Option<u64> {
         let site = self.site();
         let is_server = |id| site.servers(Service::Nats).any(|it| it.0 == id);
-        if !is_server(retiring) || site.value(settings::NATS_URL.name) != "hosts" {
+        if !is_server(retiring) || !site.has_own_nats() {
             return None;
         }
         let request = message!(v1::CheckChangeRequest { nats_handover: true });

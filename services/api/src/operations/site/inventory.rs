@@ -212,12 +212,15 @@ fn directive(
         cluster_id: cluster_id.to_string(),
         peers,
         former_peers: former.map(|host| host.url(ports::IMAGE_CACHE)).collect(),
-        copies: site.override_of(settings::IMAGE_COPIES).unwrap_or(0),
+        copies: site
+            .stated(settings::IMAGE_COPIES.name)
+            .and_then(|it| it.parse().ok())
+            .unwrap_or(0),
         source_timeout_seconds: site.setting(settings::SOURCE_TIMEOUT).unwrap_or(0),
         sources: Some(super::outside::source_settings(site)),
         deployed: deployed.iter().map(|it| (*it).to_owned()).collect(),
         pins: site.image_pins.clone().into_iter().collect(),
         refused_certificates: site.refused_certificates().into_iter().collect(),
-        otlp_endpoint: site.commanded(settings::OTLP_ENDPOINT.name).unwrap_or_default().to_owned(),
+        otlp_endpoint: site.stated(settings::OTLP_ENDPOINT.name).unwrap_or_default().to_owned(),
     })
 }

@@ -44,7 +44,7 @@ pub(super) fn source_settings(site: &Site) -> v1::SourceSettings {
     message!(v1::SourceSettings {
         proxy: proxy.to_owned(),
         no_proxy: no_proxy.to_owned(),
-        s3_endpoint: site.commanded(settings::S3_ENDPOINT.name).unwrap_or_default().to_owned(),
+        s3_endpoint: site.stated(settings::S3_ENDPOINT.name).unwrap_or_default().to_owned(),
         s3_region: site.value(settings::S3_REGION.name).to_owned(),
         s3_bucket_in_host: site.setting(settings::S3_BUCKET_IN_HOST).unwrap_or_default(),
         s3_access_key_id: site.setting(settings::S3_KEY_ID).unwrap_or_default(),
@@ -54,13 +54,13 @@ pub(super) fn source_settings(site: &Site) -> v1::SourceSettings {
 /// The provider of the site's settings, without its files.
 fn provider_of(site: &Site) -> Option<oidc::Config> {
     let text = |key: settings::Key<String>| site.setting(key).unwrap_or_default();
-    let roles = text(settings::OIDC_ROLES);
-    let roles = roles.split(',').filter_map(|it| it.rsplit_once(':'));
+    let roles = site.setting(settings::OIDC_ROLES).unwrap_or_default().0;
+    let roles = roles.iter().filter_map(|it| it.rsplit_once(':'));
     Some(oidc::Config {
         issuer: site.setting(settings::OIDC_ISSUER)?,
         audience: text(settings::OIDC_AUDIENCE),
         client_secret_file: None,
-        scopes: text(settings::OIDC_SCOPES).split(',').map(str::to_owned).collect(),
+        scopes: site.setting(settings::OIDC_SCOPES).unwrap_or_default().0,
         ca_file: None,
         proxy: None,
         roles: roles.map(|(group, role)| (group.to_owned(), role.to_owned())).collect(),
@@ -116,7 +116,7 @@ impl Api {
             texts.push(text);
             Some(path)
         };
-        let mut config = match site.commanded(settings::OIDC_ISSUER.name) {
+        let mut config = match site.stated(settings::OIDC_ISSUER.name) {
             None => self.config.oidc.clone(),
             Some(_) => provider_of(&site).map(|config| oidc::Config {
                 client_secret_file: path(settings::OIDC_CLIENT_SECRET, site_files::OIDC_SECRET),

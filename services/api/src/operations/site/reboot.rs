@@ -3,7 +3,7 @@
 use bessemer_domain::model::conductor::Conductor;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::node::{Node, StepStatus};
-use bessemer_domain::model::site::{Host, HostState, Reboot, Service, SiteCommand, settings};
+use bessemer_domain::model::site::{Host, HostState, Reboot, Service, SiteCommand};
 use bessemer_domain::{Cause, ErrorKind, Invalid, RequestError, State, Timestamp};
 use bessemer_proto::{message, v1};
 
@@ -118,7 +118,7 @@ impl Api {
             return Some(format!("node {}, which may be booting from this host", node.label()));
         }
         let servers: Vec<_> = state.site().servers(Service::Nats).map(|(id, _)| id).collect();
-        if state.site().value(settings::NATS_URL.name) != "hosts" || !servers.contains(&id) {
+        if !state.site().has_own_nats() || !servers.contains(&id) {
             return None;
         }
         let lacks_nats =

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use bessemer_domain::model::node::ImageDownloadSource;
 use bessemer_domain::model::site::settings::{self, Definition, Key};
-use bessemer_domain::model::site::{Site, SiteCommand, Source};
+use bessemer_domain::model::site::{Origin, Site, SiteCommand};
 use bessemer_domain::{Invalid, RequestError, State};
 use bessemer_proto::{message, v1};
 use futures::future::try_join_all;
@@ -113,12 +113,12 @@ impl Api {
                 site.check_network_boot()?;
             } else if key == settings::NATS_REPLICAS.name
                 && !value.is_empty()
-                && !site.value(settings::NATS_URL.name).contains("://")
+                && !site.has_external_nats()
             {
                 return Err(Invalid::new(key, value, "needs external servers in nats.url"));
             } else if key == settings::NATS_LIMIT.name
                 && site.setting(settings::NATS_LIMIT).is_some()
-                && site.value(settings::NATS_URL.name).contains("://")
+                && site.has_external_nats()
             {
                 return Err(Invalid::new(key, value, "applies only to the hosts' own servers"));
             } else if key == settings::IMAGE_CACHES.name {
@@ -138,7 +138,7 @@ impl Api {
     fn describe_setting(&self, state: &State, definition: &Definition) -> v1::SiteSetting {
         let key = definition.key;
         let policy = state.cleaning_policy();
-        let of_older_release = [
+        let for_all = [
             (settings::ERASE_PRIORITY.name, policy.erase_devices_priority.map(|it| it.to_string())),
             (
                 settings::METADATA_PRIORITY.name,
@@ -148,28 +148,27 @@ impl Api {
         ]
         .into_iter()
         .find_map(|(name, value)| value.filter(|_| name == key));
-        let recorded = state.site().settings.get(key).map(|it| (it.value.clone(), it.source));
-        let own =
-            self.file_settings.get(key).map(|it| (it.clone(), Source::File(self.config.member_id)));
-        // The erase priorities are the same for all members. Any other key of the own file applies
-        // here.
-        let effective = state.site().configuration(&self.file_settings).text(key);
-        let overrides =
-            |(value, _): &(String, Source)| value == effective || of_older_release.is_some();
-        let recorded = recorded.filter(overrides);
-        let (value, source) = recorded
-            .or_else(|| of_older_release.map(|it| (it, Source::FormerFile)))
-            .or(own)
-            .unzip();
-        let source = match source {
-            None => "default".to_owned(),
-            Some(Source::Command) => "command".to_owned(),
-            Some(Source::File(member)) => format!("file of member {member}"),
-            Some(_) => "earlier file".to_owned(),
+        let no_file = BTreeMap::new();
+        let (value, origin) = match state.site().configuration(&self.file_settings).entry(key) {
+            // Cleaning is the same on all members, so this one's file has no say of its own.
+            (_, Origin::OwnFile | Origin::Default) if let Some(value) = &for_all => {
+                match state.site().configuration(&no_file).entry(key) {
+                    (_, Origin::Default) => (value.as_str(), Origin::EarlierFile),
+                    recorded => recorded,
+                }
+            }
+            entry => entry,
+        };
+        let source = match origin {
+            Origin::Command => "command".to_owned(),
+            Origin::OwnFile => format!("file of member {}", self.config.member_id),
+            Origin::FileOf(member) => format!("file of member {member}"),
+            Origin::EarlierFile => "earlier file".to_owned(),
+            Origin::Default => "default".to_owned(),
         };
         message!(v1::SiteSetting {
             key: key.to_owned(),
-            value: value.unwrap_or_else(|| definition.default.to_owned()),
+            value: value.to_owned(),
             source,
             description: definition.description.to_owned(),
         })

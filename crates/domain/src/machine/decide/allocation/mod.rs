@@ -42,12 +42,14 @@ pub(super) fn create(
     let search = Search::new(state, spec, &anywhere, own_nodes_only)?;
     let shortage = match placement::choose(&search, &anywhere, 1) {
         Ok(nodes) => return Ok(allocated(id, spec.clone(), nodes[0]).into()),
-        Err(shortage) => Invalid::from(shortage),
+        Err(shortage) => shortage,
     };
     let dropped = if own_nodes_only { failed_to_drop(state, &spec.owner) } else { None };
 
-    let outcome = AllocationOutcome::Error(format!("{NO_NODE_FITS}{shortage}"));
-    let event = Event::AllocationCreated { spec: Box::new(spec.clone()), outcome };
+    let failed_condition = Some(shortage.condition.clone());
+    let outcome = AllocationOutcome::Error(format!("{NO_NODE_FITS}{}", Invalid::from(shortage)));
+    let event =
+        Event::AllocationCreated { spec: Box::new(spec.clone()), outcome, failed_condition };
     // The new allocation comes first, so that it is the outcome's subject.
     let mut events = vec![(Subject::Allocation(id), event)];
     events.extend(dropped.map(|id| (Subject::Allocation(id), Event::AllocationDeleted {})));
@@ -92,7 +94,10 @@ pub(super) fn create_group(
 fn allocated(id: AllocationId, spec: AllocationSpec, node: &Node) -> [(Subject, Event); 2] {
     let outcome = AllocationOutcome::Active(node.id);
     [
-        (Subject::Allocation(id), Event::AllocationCreated { spec: Box::new(spec), outcome }),
+        (
+            Subject::Allocation(id),
+            Event::AllocationCreated { spec: Box::new(spec), outcome, failed_condition: None },
+        ),
         (Subject::Node(node.id), Event::NodeAllocated { allocation: id }),
     ]
 }
