@@ -17,8 +17,7 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use bessemer_runtime::chain;
-use bessemer_runtime::telemetry;
+use bessemer_runtime::{chain, telemetry};
 use clap::Parser;
 use tokio::runtime::Builder;
 

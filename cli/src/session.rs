@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bessemer_client::{Client, Error, InvalidEndpoint, Refusal};
 use bessemer_domain::Remedy;
-use bessemer_domain::model::site::Host;
+use bessemer_domain::site::Host;
 use bessemer_runtime::tls::{self, Transport};
 use clap::Args;
 use tonic::Code;

@@ -5,7 +5,7 @@ import re
 from .markdown import table
 from .source import find
 
-FILE = "crates/domain/src/model/site/settings.rs"
+FILE = "crates/domain/src/site/settings.rs"
 
 INTRODUCTION = """\
 Every key of `bessemer cluster settings`. [Running a site](../guides/site.md#settings) explains their precedence over

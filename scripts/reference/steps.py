@@ -11,7 +11,7 @@ fails the step with `NOT_APPLIED`."""
 
 def page() -> list[str]:
     rows = ["| Step | Reads back |", "|---|---|"]
-    for line in (REPOSITORY / "crates/domain/src/model/node/read_back.tsv").read_text().splitlines():
+    for line in (REPOSITORY / "crates/domain/src/plan/read_back.tsv").read_text().splitlines():
         names, check = line.split("\t")
         steps = ", ".join(f"`{name}`" for name in names.split())
         rows.append(f"| {steps} | {check} |")

@@ -2,7 +2,7 @@
 
 use bessemer_client::{Error, PAGE_SIZE, pages};
 use bessemer_domain::ErrorCode;
-use bessemer_domain::model::selector::{NodeKey, Selector};
+use bessemer_domain::selector::{NodeKey, Selector};
 use bessemer_proto::v1::{
     AllocateNodesRequest, Allocation, AllocationGroup, AllocationSpec, AllocationStatus,
     CreateAllocationRequest, DeleteAllocationRequest, GetAllocationRequest, ListAllocationsRequest,

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bessemer_conductor::probe_bmc;
 use bessemer_hardware::HardwareError;
-use bessemer_hardware::redfish::LOGIN_KEYS;
-use bessemer_hardware::redfish::Redfish;
+use bessemer_hardware::redfish::{LOGIN_KEYS, Redfish};
 use bessemer_proto::v1::{BmcSystem, ProbeBmcRequest, ProbeBmcResponse};
 use bessemer_runtime::chain;
 use serde_json::{Map, Value, json};

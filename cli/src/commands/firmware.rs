@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use bessemer_domain::model::selector::Selector;
+use bessemer_domain::selector::Selector;
 use bessemer_proto::message;
 use bessemer_proto::v1::{
     DriftGroup, FleetFirmware, GetFleetFirmwareRequest, ModelFirmware, RefreshFirmwareRequest,

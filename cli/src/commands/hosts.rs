@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_access::token_hash;
 use bessemer_domain::Cause;
-use bessemer_domain::model::site::Credential;
+use bessemer_domain::site::Credential;
 use bessemer_proto::{message, v1};
 
 use crate::arguments::duration;

@@ -1,7 +1,7 @@
 //! `bessemer port`: the network interfaces of nodes.
 
 use bessemer_client::{PAGE_SIZE, pages};
-use bessemer_domain::model::network::{SWITCHPORT, Switchport};
+use bessemer_domain::network::{SWITCHPORT, Switchport};
 use bessemer_proto::v1::{
     CreatePortRequest, DeletePortRequest, GetPortgroupRequest, ListPortsRequest, Port, PortSpec,
     UpdatePortRequest,

@@ -1,6 +1,6 @@
 //! `bessemer secrets`: the keys that seal the secrets of nodes.
 
-use bessemer_domain::model::site::Credential;
+use bessemer_domain::site::Credential;
 use bessemer_proto::v1::RotateSecretsRequest;
 use clap::Subcommand;
 

@@ -3,14 +3,14 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::conductor::Registration;
+use bessemer_domain::firmware::queries::by_model;
+use bessemer_domain::firmware::{Firmware, FirmwareComponent};
 use bessemer_domain::model::ids::{ClusterId, CommandId, ConductorId, Incarnation, NodeId};
-use bessemer_domain::model::node::{Firmware, FirmwareComponent, NodeSpec};
-use bessemer_domain::model::rollout::RolloutWork;
-use bessemer_domain::model::rollout::{KeyLimit, RolloutOptions, RolloutSpec};
-use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::model::template::TemplateSpec;
-use bessemer_domain::queries::firmware::by_model;
+use bessemer_domain::node::NodeSpec;
+use bessemer_domain::plan::template::TemplateSpec;
+use bessemer_domain::rollout::{KeyLimit, RolloutOptions, RolloutSpec, RolloutWork};
+use bessemer_domain::site::SiteCommand;
 use bessemer_domain::{Command, CommandBody, FeatureLevel, State, Timestamp};
 use serde_json::json;
 use uuid::Uuid;

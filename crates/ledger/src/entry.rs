@@ -4,9 +4,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 
-use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::{Command, FeatureLevel, Outcome, Revision, Timestamp, Tip};
+use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, Revision, Timestamp, Tip};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

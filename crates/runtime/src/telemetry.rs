@@ -19,6 +19,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use self::collector::Collector;
+
 pub use self::recent::{RecentLines, keep_recent, take_recent};
 use self::repeats::Limited;
 use crate::trace;

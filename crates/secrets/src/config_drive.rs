@@ -4,8 +4,10 @@
 //! many nodes. No request can bring a sealed value, so a copy of one is of no use to a client.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::deployment::ConfigDrive;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{ConfigDrive, FieldChange, JsonMap};
+use bessemer_domain::node::FieldChange;
 use bessemer_wire::mask::{CONFIG_DRIVE, MASK};
 use serde_json::Value;
 

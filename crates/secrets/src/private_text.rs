@@ -7,17 +7,18 @@
 use std::borrow::Cow;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::{
-    ChangeText, FieldChange, ManagementChange, Node, RequestedStep, Step, change_private_map,
-    change_private_property, change_private_value, kickstart_facts,
+use bessemer_domain::bmc::ManagementChange;
+use bessemer_domain::deployment::{
+    ChangeText, change_private_map, change_private_property, change_private_value, kickstart_facts,
 };
-use bessemer_domain::model::order::Action;
 use bessemer_domain::model::secret::{Private, SEALED_PREFIX};
+use bessemer_domain::node::{FieldChange, Node};
+use bessemer_domain::order::{Action, DeployOrder};
+use bessemer_domain::plan::{RequestedStep, Step};
 use serde_json::Value;
 
 use crate::seal::Binding;
 use crate::{KeyRing, NotOpened};
-use bessemer_domain::model::order::DeployOrder;
 
 /// The places of the login and the query in a word that has an HTTP URL.
 fn private_parts(word: &str) -> Vec<std::ops::Range<usize>> {

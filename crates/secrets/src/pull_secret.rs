@@ -113,7 +113,7 @@ impl AuthFile {
         let mut error = Error::NoLogin;
         // As in podman, a damaged entry does not affect the others.
         for (key, entry) in auths.unwrap_or(file) {
-            let key = bessemer_domain::model::site::settings::without_login(key);
+            let key = bessemer_domain::site::settings::without_login(key);
             let login = login_of(entry);
             if login.is_none() && entry["auth"].as_str().is_some_and(|it| !it.is_empty()) {
                 error = Error::Entry(key.clone());

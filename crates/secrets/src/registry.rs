@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Node, NodeSpec};
+use bessemer_domain::node::{Node, NodeSpec};
 use bessemer_domain::{CommandBody, Invalid};
 use serde_json::Value;
 
@@ -130,7 +130,7 @@ fn pull_secrets(spec: &NodeSpec) -> impl Iterator<Item = (&'static str, &Value)>
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::model::node::FieldChange;
+    use bessemer_domain::node::FieldChange;
     use serde_json::json;
 
     use super::*;

@@ -1,8 +1,9 @@
 //! Seals the requests that are stored already.
 
 use bessemer_domain::Invalid;
+use bessemer_domain::deployment::{StoredRequest, read_private_map};
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{JsonMap, StoredRequest, read_private_map};
 
 use crate::private_text::has_unsealed_text;
 use crate::{KeyRing, has_unsealed};

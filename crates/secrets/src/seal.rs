@@ -3,12 +3,15 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use bessemer_domain::deployment::change_private_map;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{FieldChange, JsonMap, RequestedStep, change_private_map};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::resource::Edit;
 use bessemer_domain::model::secret::{Private, is_secret_in};
-use bessemer_domain::model::template::TemplateSpec;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::RequestedStep;
+use bessemer_domain::plan::template::TemplateSpec;
+use bessemer_domain::resource::Edit;
 use bessemer_domain::{CommandBody, Invalid};
 use bessemer_wire::mask::{self, SEALED_PREFIX as PREFIX};
 use ring::aead::{Aad, NONCE_LEN, Nonce};
@@ -338,8 +341,8 @@ pub fn keys_needed(text: &str) -> std::collections::BTreeSet<&str> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use bessemer_domain::model::node::Step;
-    use bessemer_domain::model::volume::VolumeTargetSpec;
+    use bessemer_domain::plan::Step;
+    use bessemer_domain::resource::volume::VolumeTargetSpec;
     use serde_json::json;
     use uuid::Uuid;
 
@@ -485,8 +488,7 @@ pub(crate) mod tests {
             Action::Clean(vec![Step::Plugin(Box::new(step.clone()))]),
         ];
         for verb in verbs {
-            let mut body =
-                CommandBody::from(bessemer_domain::model::order::Order::new(node(1), verb));
+            let mut body = CommandBody::from(bessemer_domain::order::Order::new(node(1), verb));
             ring.seal(&mut body).unwrap();
             let text = serde_json::to_string(&body).unwrap();
             assert!(!text.contains("hunter2") && text.contains("\"version\":\"7\""), "{text}");

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bessemer_domain::State;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::JsonMap;
 use serde_json::Value;
 
 use crate::KeyRing;

@@ -1,6 +1,7 @@
 //! Reads a node's free-form values, whether they are stored sealed or not.
 
-use bessemer_domain::model::node::{JsonMap, Node};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::Node;
 
 use crate::seal::opened_value;
 use crate::{KeyRing, NotOpened};

@@ -33,6 +33,7 @@ use tonic::transport::Channel;
 use tracing::Instrument;
 
 use self::span::Timer;
+
 pub use self::span::take_span;
 
 /// Frequent enough for a progress bar.

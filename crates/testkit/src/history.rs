@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use async_nats::jetstream::{self, stream::RawMessageErrorKind};
+use async_nats::jetstream;
+use async_nats::jetstream::stream::RawMessageErrorKind;
 use bessemer_proto::v1::{Event, GetStatusRequest};
 
 use crate::cluster::Cluster;

@@ -1,11 +1,9 @@
 //! Allocations.
 
-use bessemer_domain::model::allocation::{
-    Allocation, AllocationOutcome, AllocationSpec, GroupRequest,
-};
+use bessemer_domain::allocation::{Allocation, AllocationOutcome, AllocationSpec, GroupRequest};
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
-use bessemer_domain::model::node::JsonMap;
-use bessemer_domain::model::selector::NodeKey;
+use bessemer_domain::selector::NodeKey;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 

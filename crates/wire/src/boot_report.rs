@@ -1,6 +1,7 @@
 //! Tells from a deployment's config drive that its system will not report its boot.
 
-use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, Step};
+use bessemer_domain::deployment::{ConfigDrive, DeploymentSpec};
+use bessemer_domain::plan::Step;
 use bessemer_proto::v1;
 use serde_json::Value;
 

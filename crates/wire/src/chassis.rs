@@ -1,7 +1,7 @@
 //! Chassis.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::chassis::{Chassis, ChassisSpec};
+use bessemer_domain::resource::chassis::{Chassis, ChassisSpec};
 use bessemer_proto::v1;
 
 use crate::json;

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::State;
-use bessemer_domain::model::conductor::Conductor;
+use bessemer_domain::conductor::Conductor;
 use bessemer_domain::model::ids::ConductorId;
-use bessemer_domain::queries::effects;
+use bessemer_domain::{State, plan};
 use bessemer_proto::v1;
 
 use crate::time;
@@ -19,7 +18,7 @@ pub fn all_to_proto(state: &State) -> Vec<v1::Conductor> {
         if let Some(owner) = state.owner(node) {
             *owned.entry(owner).or_default() += 1;
         }
-        if let Some(holder) = effects::must_release(state, node) {
+        if let Some(holder) = plan::queries::must_release(state, node) {
             *let_go.entry(holder).or_default() += 1;
         }
     }

@@ -1,7 +1,7 @@
 //! The messages of the `bootc` deploy interface.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{
+use bessemer_domain::deployment::{
     BootcOptions, INSTALL_LOG_BYTES_MAX, InstallReport, PinnedContainer, RootFilesystem,
 };
 use bessemer_proto::v1;

@@ -5,18 +5,19 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{
+use bessemer_domain::boot::KernelArguments;
+use bessemer_domain::deployment::{
     ConfigDrive, ConfigDriveFile, DeployInterface, Deployment, DeploymentSpec, ImageInput,
-    ImageSpec, JsonMap, KernelArguments, PartitionInput, PartitionLayout, ResolvedImage,
-    WriteReport,
+    ImageSpec, PartitionInput, PartitionLayout, ResolvedImage, WriteReport,
 };
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::order::{DeployOptions, DeploymentInput, InstallerInput, Source};
 use bessemer_proto::v1;
 use prost_types::Struct;
 
 use crate::mask::SEALED_PREFIX;
 use crate::text::{SHORT_CHARACTERS_MAX, bounded, optional};
 use crate::{container, installation, json, step, time};
-use bessemer_domain::model::order::{DeployOptions, DeploymentInput, InstallerInput, Source};
 
 /// The length limit of an image or checksum URL, as in common servers and proxies.
 const URL_CHARACTERS_MAX: usize = 8192;

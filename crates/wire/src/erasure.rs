@@ -1,6 +1,6 @@
 //! Erase reports as messages and as text.
 
-use bessemer_domain::model::erasure::{ChainedReport, EraseReport, Level, Medium, Outcome};
+use bessemer_domain::disk::erasure::{ChainedReport, EraseReport, Level, Medium, Outcome};
 use bessemer_proto::v1;
 
 use crate::{quantity, time};

@@ -1,6 +1,6 @@
 //! Events: stored records and their hashes.
 
-use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::{ErrorKind, EventHash, EventRecord, RequestError, SealedEvent};
 use bessemer_proto::v1;
 use prost::bytes::Bytes;

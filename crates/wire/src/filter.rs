@@ -3,8 +3,8 @@
 use std::mem::take;
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::Trait;
-use bessemer_domain::model::selector::{Field, NodeKey, Requirement, Selector};
+use bessemer_domain::node::Trait;
+use bessemer_domain::selector::{Field, NodeKey, Requirement, Selector};
 use bessemer_proto::v1::NodeFilter;
 
 fn text_fields(filter: &mut NodeFilter) -> [(Field, &mut String); 10] {

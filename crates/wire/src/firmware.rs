@@ -2,10 +2,11 @@
 
 use std::time::SystemTime;
 
-use bessemer_domain::model::baseline::Difference;
-use bessemer_domain::model::firmware_values::{FirmwareItem, FirmwareValues};
-use bessemer_domain::model::node::{Firmware, Node};
-use bessemer_domain::queries::firmware::{Comparison, ModelFirmware};
+use bessemer_domain::firmware::Firmware;
+use bessemer_domain::firmware::baseline::Difference;
+use bessemer_domain::firmware::queries::{Comparison, ModelFirmware};
+use bessemer_domain::firmware::values::{FirmwareItem, FirmwareValues};
+use bessemer_domain::node::Node;
 use bessemer_domain::{Revision, Timestamp};
 use bessemer_proto::{message, v1};
 

@@ -1,10 +1,10 @@
 //! Inspection rules.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::ids::NodeName;
-use bessemer_domain::model::inspection::{
+use bessemer_domain::inspection::{
     Action, Condition, InspectionRule, InspectionRuleSpec, IronicRule, Multiple,
 };
+use bessemer_domain::model::ids::NodeName;
 use bessemer_proto::v1;
 use prost::Message;
 

@@ -1,6 +1,6 @@
 //! The messages of the `anaconda` deploy interface.
 
-use bessemer_domain::model::node::InstallerReport;
+use bessemer_domain::deployment::InstallerReport;
 use bessemer_proto::v1;
 
 use crate::time;
@@ -17,7 +17,7 @@ pub fn report_to_proto(report: &InstallerReport) -> v1::InstallerReport {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::model::node::DeployInterface;
+    use bessemer_domain::deployment::DeployInterface;
 
     use super::*;
     use crate::deployment::{spec_from_proto, spec_to_proto};

@@ -1,6 +1,6 @@
 //! Hardware inventories.
 
-use bessemer_domain::model::node::{
+use bessemer_domain::inspection::{
     Disk, InterfaceDetails, Inventory, InventoryDetails, Neighbour, NetworkInterface, NumaNode,
     PciDevice,
 };

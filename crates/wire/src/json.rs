@@ -1,8 +1,8 @@
 //! JSON objects: `google.protobuf.Struct` outside, `serde_json` inside.
 
 use bessemer_domain::Invalid;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::json_limits::DEPTH_MAX;
-use bessemer_domain::model::node::JsonMap;
 use prost::Message;
 use prost_types::value::Kind;
 use prost_types::{ListValue, Struct, Value};

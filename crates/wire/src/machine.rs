@@ -1,7 +1,8 @@
 //! The messages about a machine's disks and about how an image can boot.
 
-use bessemer_domain::model::node::{DiskPolicy, ImageBoot};
-use bessemer_domain::queries::readiness::Ramdisks;
+use bessemer_domain::boot::ImageBoot;
+use bessemer_domain::disk::DiskPolicy;
+use bessemer_domain::order::queries::readiness::Ramdisks;
 use bessemer_proto::v1;
 use bessemer_proto::v1::start_task::Task;
 

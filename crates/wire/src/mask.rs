@@ -1,7 +1,8 @@
 //! Secrets in `driver_info` and `instance_info`: masked in responses, and restored in updates.
 
-use bessemer_domain::model::node::{FieldChange, JsonMap};
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::secret::{self, holds_secret, is_secret_in, is_secret_key};
+use bessemer_domain::node::FieldChange;
 use bessemer_domain::{CommandBody, Invalid};
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! The switch ports of a node, as callers see them.
 
-use bessemer_domain::model::network::Attachment;
+use bessemer_domain::network::Attachment;
 use bessemer_proto::v1;
 
 /// The status of a node's ports.

@@ -1,13 +1,13 @@
 //! Nodes as callers see them.
 
-use bessemer_domain::machine::rules::hold;
-use bessemer_domain::machine::rules::system::System;
+use bessemer_domain::bmc::{BootOnce, IndicatorState, Management, PowerState, PowerTarget};
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::deployment::rules::system::System;
+use bessemer_domain::disk::{RaidArray, RaidVolume};
 use bessemer_domain::model::Topic;
-use bessemer_domain::model::node::{
-    BootMode, BootOnce, Claim, IndicatorState, Management, Node, NodeSpec, PowerState, PowerTarget,
-    RaidArray, RaidVolume,
-};
-use bessemer_domain::queries::effects;
+use bessemer_domain::node::rules::hold;
+use bessemer_domain::node::{Claim, Node, NodeSpec};
+use bessemer_domain::plan::queries::waiting_on;
 use bessemer_domain::{Invalid, Reason, State};
 use bessemer_proto::v1;
 
@@ -38,7 +38,7 @@ pub fn has_same_context(before: &State, after: &State, node: &Node) -> bool {
     before.owner(node) == after.owner(node)
         && before.is_held(node.id) == after.is_held(node.id)
         && before.is_observe_only(&node.spec) == after.is_observe_only(&node.spec)
-        && effects::waiting_on(before, node) == effects::waiting_on(after, node)
+        && waiting_on(before, node) == waiting_on(after, node)
 }
 
 fn spec_to_proto(spec: &NodeSpec, automatic_lessee: bool) -> v1::NodeSpec {
@@ -113,7 +113,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .to_owned(),
         failed: node.has_failed(),
         observe_only: state.is_observe_only(&node.spec),
-        waiting_on: effects::waiting_on(state, node).map(|wait| v1::WaitingOn {
+        waiting_on: waiting_on(state, node).map(|wait| v1::WaitingOn {
             what: wait.what,
             since: Some(time::to_proto(wait.since)),
             until: wait.until.map(time::to_proto),

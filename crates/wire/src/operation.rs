@@ -1,8 +1,9 @@
 //! Operations as callers see them.
 
 use bessemer_domain::State;
-use bessemer_domain::model::node::{PlanKind, PowerTarget, Step};
-use bessemer_domain::model::operation::{Operation, OperationKind};
+use bessemer_domain::bmc::PowerTarget;
+use bessemer_domain::order::operation::{Operation, OperationKind};
+use bessemer_domain::plan::{PlanKind, Step};
 use bessemer_proto::v1;
 
 use crate::time;

@@ -1,10 +1,9 @@
 //! Plans of steps.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::cleaning::CLEAR_TPM;
-use bessemer_domain::model::node::{
-    Node, PlannedStep, RequestedStep, Step, StepStatus, check_clean_steps,
-};
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::cleaning::CLEAR_TPM;
+use bessemer_domain::plan::{PlannedStep, RequestedStep, Step, StepStatus, check_clean_steps};
 use bessemer_proto::v1;
 
 use crate::{step, time};

@@ -1,9 +1,9 @@
 //! Network interfaces of nodes.
 
 use bessemer_domain::Invalid;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::{NodeId, NodeName};
-use bessemer_domain::model::node::JsonMap;
-use bessemer_domain::model::port::{MacAddress, Port, PortChange, PortSpec, check_link};
+use bessemer_domain::network::port::{MacAddress, Port, PortChange, PortSpec, check_link};
 use bessemer_proto::v1;
 
 use crate::json;

@@ -2,7 +2,7 @@
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::ids::{NodeId, NodeName};
-use bessemer_domain::model::portgroup::{Portgroup, PortgroupSpec};
+use bessemer_domain::network::portgroup::{Portgroup, PortgroupSpec};
 use bessemer_proto::v1;
 
 use crate::json;

@@ -1,8 +1,8 @@
 //! The preview of an order: as a message, and in words for the CLI and the dashboard.
 
-use bessemer_domain::model::node::SystemIdentity;
-use bessemer_domain::queries::kexec::{Start, firmware_note};
-use bessemer_domain::queries::preview::Preview;
+use bessemer_domain::boot::queries::kexec::{Start, firmware_note};
+use bessemer_domain::identity::SystemIdentity;
+use bessemer_domain::order::queries::preview::Preview;
 use bessemer_proto::v1;
 
 use crate::boot_report::kexec_obstacle;

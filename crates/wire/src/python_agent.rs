@@ -1,6 +1,7 @@
 //! A node as ironic-python-agent sees it.
 
-use bessemer_domain::model::node::{Node, Step};
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::Step;
 use serde_json::{Value, json};
 
 /// Whether the node's inspection waits for the agent's inventory.

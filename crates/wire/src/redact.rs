@@ -4,7 +4,9 @@
 //! cannot be restored, so redaction applies only to output that is never written back: responses to
 //! readers, logs, pages and support bundles.
 
-use bessemer_domain::model::node::{INJECTED_FILES, JsonMap};
+use bessemer_domain::deployment::INJECTED_FILES;
+use bessemer_domain::model::JsonMap;
+
 pub use bessemer_domain::model::secret::is_bios_password;
 pub use bessemer_text::redact::{markup, text, without_login};
 use serde::Serialize;

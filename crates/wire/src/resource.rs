@@ -1,6 +1,6 @@
 //! The metadata that all resources have.
 
-use bessemer_domain::model::resource::{Resource, Spec};
+use bessemer_domain::resource::{Resource, Spec};
 use bessemer_proto::v1;
 
 use crate::time;

@@ -1,21 +1,19 @@
 //! Rollouts.
 
-use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::Verb;
-use bessemer_domain::model::rollout::ON_REQUEST;
-use bessemer_domain::model::rollout::{
-    HealthCheck, HealthCheckKind, KeyLimit, Limits, Rollout, RolloutSpec, RolloutWork, Schedule,
-    Selection, Stage, Standing,
+use bessemer_domain::node::Verb;
+use bessemer_domain::rollout::rules::stages;
+use bessemer_domain::rollout::{
+    self, HealthCheck, HealthCheckKind, KeyLimit, Limits, ON_REQUEST, Rollout, RolloutSpec,
+    RolloutWork, Schedule, Selection, Stage, Standing,
 };
-use bessemer_domain::queries::rollout;
+use bessemer_domain::selector::{Field, Selector};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1::health_check::{CallBack, Kind};
 use bessemer_proto::{message, v1};
 
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, SHORT_CHARACTERS_MAX, bounded};
 use crate::{deployment, spec, time};
-use bessemer_domain::model::selector::{Field, Selector};
 
 /// The default timeout of a health check.
 const HEALTH_LIMIT_SECONDS_DEFAULT: u32 = 300;
@@ -49,7 +47,7 @@ pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
     if let Some(turns) = rollout.turns.as_ref() {
         add_schedule(&mut message, &turns.schedule, turns.dismissed.len());
         let warning = |name| format!("runbook {name} has changed; the rollout runs its old steps");
-        let edited = rollout::edited_runbooks(state, rollout);
+        let edited = rollout::queries::edited_runbooks(state, rollout);
         message.status.get_or_insert_default().warnings.extend(edited.map(warning));
     }
     message
@@ -120,7 +118,7 @@ fn status(state: &State, rollout: &Rollout) -> v1::RolloutStatus {
         restarts: Vec::new(),
         missed_count: count(rollout.missed()),
         failed_max: count(rollout.spec.limits.failures_max(rollout.plan.nodes.len())),
-        waiting_on: rollout::waiting_on(state, rollout).map(|wait| v1::WaitingOn {
+        waiting_on: rollout::queries::waiting_on(state, rollout).map(|wait| v1::WaitingOn {
             what: wait.what,
             since: Some(time::to_proto(wait.since)),
             until: wait.until.map(time::to_proto),

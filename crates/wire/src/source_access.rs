@@ -1,8 +1,8 @@
 //! The rights with which an image cache fetches a source.
 
 use bessemer_domain::State;
-use bessemer_domain::model::node::Node;
-use bessemer_domain::model::site::Site;
+use bessemer_domain::node::Node;
+use bessemer_domain::site::Site;
 use bessemer_proto::{message, v1};
 
 /// The rights of a project. `None` stands for those of the site.

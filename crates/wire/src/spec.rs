@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use bessemer_domain::Invalid;
+use bessemer_domain::boot::{BootInterface, StaticNetwork};
+use bessemer_domain::deployment::DeployInterface;
+use bessemer_domain::disk::{RaidConfig, RaidLayout};
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeName;
-use bessemer_domain::model::node::{
-    BootInterface, DeployInterface, FieldChange, JsonMap, NodeSpec, RaidConfig, RaidLayout,
-    StaticNetwork, Trait,
-};
+use bessemer_domain::node::{FieldChange, NodeSpec, Trait};
 use bessemer_proto::v1;
 use prost_types::Struct;
 use serde_json::Value;

@@ -75,7 +75,7 @@ mod tests {
     use std::time::Duration;
 
     use bessemer_domain::model::ids::{CommandId, ConductorId};
-    use bessemer_domain::model::node::{ProvisionState, Verb};
+    use bessemer_domain::node::{ProvisionState, Verb};
     use bessemer_domain::{Cause, Details, Invalid, Revision};
     use uuid::Uuid;
 

@@ -1,9 +1,11 @@
 //! The steps that operators request, and those that agents' plug-ins offer.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{
-    Argument, ArgumentType, JsonMap, OfferedStep, REQUESTED_STEPS_MAX, RaidConfig, RaidKind,
-    RaidLayout, RequestedStep, STEP_INTERFACES, STEP_LIMIT_SECONDS_MAX, UniversalStep,
+use bessemer_domain::agent::{Argument, ArgumentType, OfferedStep};
+use bessemer_domain::disk::{RaidConfig, RaidKind, RaidLayout};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::plan::{
+    REQUESTED_STEPS_MAX, RequestedStep, STEP_INTERFACES, STEP_LIMIT_SECONDS_MAX, UniversalStep,
 };
 use bessemer_proto::v1;
 
@@ -198,7 +200,7 @@ pub fn offered_from_proto(step: v1::OfferedStep) -> OfferedStep {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::model::node::JsonMap;
+    use bessemer_domain::model::JsonMap;
     use proptest::prelude::*;
 
     use super::*;

@@ -1,10 +1,12 @@
 //! Surveys of a machine's disks, and the rules that travel with an agent's task.
 
-use bessemer_domain::model::node::DiskPolicy;
-use bessemer_domain::model::survey::{
+use bessemer_domain::disk::DiskPolicy;
+use bessemer_domain::disk::survey::identity::missing;
+use bessemer_domain::disk::survey::{
     Access, Alias, ArrayId, Bus, Contents, DiskRules, Fate, Home, Location, Place, PreviewedDisks,
     Relocation, RootRequest, ShownDisk, Source, Survey, SurveyedDisk, Writer,
 };
+use bessemer_domain::inspection::Disk;
 use bessemer_proto::{message, v1};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,8 +14,6 @@ use serde::de::DeserializeOwned;
 use crate::inventory::{disk_from_proto, disk_to_proto};
 use crate::machine::disk_policy_to_proto;
 use crate::quantity;
-use bessemer_domain::model::node::Disk;
-use bessemer_domain::model::survey::identity::missing;
 
 /// The stored name of a variant.
 fn name(value: impl Serialize) -> String {

@@ -1,8 +1,8 @@
 //! Deploy templates and runbooks.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::Trait;
-use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec};
+use bessemer_domain::node::Trait;
+use bessemer_domain::plan::template::{Template, TemplateKind, TemplateSpec};
 use bessemer_proto::v1;
 
 use crate::resource::metadata;

@@ -5,7 +5,7 @@ use std::io::Read;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use bessemer_domain::model::node::ConfigDrive;
+use bessemer_domain::deployment::ConfigDrive;
 use flate2::read::MultiGzDecoder;
 
 const UNZIPPED_BYTES_MAX: usize = 64 << 20;

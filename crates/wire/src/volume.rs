@@ -1,9 +1,9 @@
 //! Volume connectors and targets.
 
 use bessemer_domain::Invalid;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::JsonMap;
-use bessemer_domain::model::volume::{
+use bessemer_domain::resource::volume::{
     VolumeConnector, VolumeConnectorSpec, VolumeTarget, VolumeTargetSpec,
 };
 use bessemer_proto::v1;

@@ -1,7 +1,7 @@
 //! Human-readable descriptions of events. They depend only on the stored record, and tolerate
 //! unknown event types from newer clusters.
 
-use bessemer_domain::model::operation::OperationKind;
+use bessemer_domain::order::operation::OperationKind;
 use serde_json::Value;
 
 use crate::quantity;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use bessemer_domain::model::node::BootMode;
-use bessemer_domain::model::survey::{
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::disk::survey::{
     Fate, Home, Location, Shortfall, Survey, SurveyedDisk, Work, plan,
 };
 use bessemer_proto::v1::{Disk, DiskPolicy, Inventory, NetworkInterface};
@@ -236,7 +236,7 @@ impl Machine {
     pub(crate) fn left_disk(
         &self,
         written: &str,
-    ) -> Option<(bessemer_domain::model::node::Disk, Fate)> {
+    ) -> Option<(bessemer_domain::inspection::Disk, Fate)> {
         let left = disk_from_proto(self.disk_policy.history.as_ref()?.left.clone()?);
         let survey = &self.survey();
         let missing = root_request_from_proto(&self.disk_policy, survey).missing;

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use bessemer_domain::model::survey::Location;
+use bessemer_domain::disk::survey::Location;
 use bessemer_proto::v1::{PlaybookAccessReport, PlaybookAccessTask};
 
 use crate::inventory;

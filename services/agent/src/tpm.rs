@@ -7,9 +7,9 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use bessemer_domain::model::cleaning::CLEAR_TPM;
-use bessemer_domain::model::node::{JsonMap, OfferedStep};
-
+use bessemer_domain::agent::OfferedStep;
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::plan::cleaning::CLEAR_TPM;
 use bessemer_proto::v1::EraseDevicesTask;
 
 use crate::machine::Machine;

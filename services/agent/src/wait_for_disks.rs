@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::disks::Hints;
-use bessemer_domain::model::node::Disk;
-use bessemer_domain::model::survey::{Selector, Survey, identity};
+use bessemer_domain::disk::selection::Hints;
+use bessemer_domain::disk::survey::{Selector, Survey, identity};
+use bessemer_domain::inspection::Disk;
 use bessemer_proto::v1::{DisksReport, SurveyDisksTask, WaitForDisksTask};
 use bessemer_wire::inventory::disk_from_proto;
 use tokio::time::Instant;

@@ -10,14 +10,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bessemer_access::{RateLimits, oidc};
+use bessemer_domain::deployment::DeployInterface;
 use bessemer_domain::model::ids::ClusterId;
-use bessemer_domain::model::node::DeployInterface;
 use bessemer_ledger::MemberId;
 use bessemer_runtime::{telemetry, tls};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::{AuthStrategy, KeystoneConfig};
+
 pub(crate) use settings::Timing;
 pub use settings::{CleaningConfig, RaftConfig};
 pub use site::{AgentConfig, DeployConfig};

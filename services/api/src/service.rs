@@ -28,15 +28,15 @@ use crate::background::{
     sealing, site,
 };
 use crate::config::Timing;
-use crate::grpc::wrong_port;
-use crate::operations::api::Api;
-use crate::operations::command_metrics::CommandMetrics;
-use crate::operations::commit::Commits;
-use crate::operations::heard::HeartbeatCache;
-use crate::operations::share;
-use crate::operations::site::LedgerRules;
+use crate::grpc::{self, wrong_port};
+use crate::handlers::api::Api;
+use crate::handlers::command_metrics::CommandMetrics;
+use crate::handlers::commit::Commits;
+use crate::handlers::heard::HeartbeatCache;
+use crate::handlers::share;
+use crate::handlers::site::LedgerRules;
 use crate::upstream::image_caches::Pool;
-use crate::{Config, dashboard, grpc, rest};
+use crate::{Config, dashboard, rest};
 
 /// Calls in progress on one connection. A conductor multiplexes all its nodes over one.
 const STREAMS_PER_CONNECTION_MAX: u32 = 4096;

@@ -9,12 +9,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
-use uuid::Uuid;
 
-use bessemer_domain::model::inspection::Hook;
+use bessemer_domain::inspection::Hook;
 use bessemer_domain::process::admission::ConcurrencyLimits;
 use bessemer_hardware::ipmi::Ipmi;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 /// Configuration of a conductor.
 #[derive(Debug, Clone, Deserialize, Serialize)]

@@ -2,7 +2,7 @@
 //! events.
 //!
 //! It holds no durable state. It replicates its share of the cluster's state, performs the
-//! [`bessemer_domain::queries::effects`] of the nodes that the ring assigns to it, and reports with
+//! [`bessemer_domain::plan::queries`] of the nodes that the ring assigns to it, and reports with
 //! commands. A conductor that takes over computes the same effects from the same state.
 //!
 //! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.

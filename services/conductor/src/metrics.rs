@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::model::ids::ConductorId;
-use bessemer_domain::model::node::StepStatus;
+use bessemer_domain::plan::StepStatus;
 use bessemer_domain::{Event, EventRecord, State, Subject};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

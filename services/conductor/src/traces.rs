@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use std::time::SystemTime;
 
 use bessemer_domain::model::ids::{ConductorId, NodeId, PlanId};
-use bessemer_domain::model::node::{Node, PlanKind, PlannedStep, StepStatus};
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::{PlanKind, PlannedStep, StepStatus};
 use bessemer_domain::process::task::{task_id, trace_id};
 use bessemer_domain::{State, Timestamp};
 use bessemer_runtime::telemetry;

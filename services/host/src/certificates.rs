@@ -3,12 +3,13 @@
 use std::time::SystemTime;
 
 use bessemer_access::{Identity, Role};
-use bessemer_domain::model::site::Host;
+use bessemer_domain::site::Host;
 
 use crate::Error;
 use crate::files::secrets::Secrets;
 use crate::files::{HostDirs, Membership};
 use crate::pki::Authority;
+
 pub use crate::plan::certificates::Renew;
 use crate::plan::certificates::{ROLES, Request, request};
 

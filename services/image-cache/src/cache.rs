@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use bessemer_image::permit::{PermitKey, masked};
 use bessemer_proto::v1;
 use bessemer_runtime::config::Reloaded;
-
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 

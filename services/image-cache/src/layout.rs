@@ -10,10 +10,9 @@
 //! staging/                             work in progress, emptied at start
 //! ```
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use bessemer_image::pack::ManifestDigest;
 

@@ -4,14 +4,13 @@
 //! download's sha256, convert with qemu-img, compute the raw image's sha256. Ours does the same and
 //! compresses and hashes every chunk besides.
 
-use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use anyhow::{Context, bail, ensure};
 use bessemer_proto::v1;

@@ -125,7 +125,7 @@ fn crates_have_only_allowed_dependencies() {
 /// Directories of the API service, and the paths that their code must not name.
 const API_LAYERS: &[(&str, &[&str])] = &[
     (
-        "operations",
+        "handlers",
         &["tonic", "axum", "maud", "reqwest", "grpc::", "rest::", "dashboard::", "background::"],
     ),
     ("grpc", &["rest::", "dashboard::", "Request::new"]),
@@ -133,7 +133,7 @@ const API_LAYERS: &[(&str, &[&str])] = &[
     ("dashboard", &["tonic", "grpc::", "rest::"]),
     ("http", &["tonic", "grpc::", "rest::", "dashboard::"]),
     ("background", &["grpc::", "rest::", "dashboard::"]),
-    ("upstream", &["reqwest", "operations::", "grpc::", "rest::", "dashboard::"]),
+    ("upstream", &["reqwest", "handlers::", "grpc::", "rest::", "dashboard::"]),
 ];
 
 fn source_files(directory: &Path) -> Vec<PathBuf> {
@@ -144,7 +144,7 @@ fn source_files(directory: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn api_front_ends_depend_only_on_operations() {
+fn api_front_ends_depend_only_on_handlers() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../services/api/src");
     let mut broken = Vec::new();
     for (layer, forbidden) in API_LAYERS {
@@ -224,7 +224,7 @@ fn sibling_imports(directory: &str) -> BTreeSet<(String, String)> {
 #[test]
 fn conductor_imports_run_one_way() {
     let edges = sibling_imports("services/conductor/src");
-    assert!(edges.contains(&("steps::run".to_owned(), "steps::volumes".to_owned())));
+    assert!(edges.contains(&("steps::run".to_owned(), "steps::disk".to_owned())));
     let rank = |name: &str| {
         let rank = CONDUCTOR_LAYERS.split(' ').position(|layer| layer == name);
         rank.unwrap_or_else(|| panic!("`{name}` is not a layer"))
@@ -245,9 +245,9 @@ fn assert_no_cycle(mut edges: BTreeSet<(String, String)>) {
 }
 
 #[test]
-fn import_and_qualify_imports_run_one_way() {
+fn imports_of_large_commands_run_one_way() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cli/src");
-    for command in ["commands::import::", "host::qualify::"] {
+    for command in ["commands::import::", "commands::node::", "host::qualify::"] {
         let mut edges = sibling_imports("cli/src");
         edges.retain(|(from, _)| from.starts_with(command));
         assert!(!edges.is_empty(), "{command}");
@@ -261,8 +261,30 @@ fn import_and_qualify_imports_run_one_way() {
     }
 }
 
-/// The layers of the core. Each may import only those before it.
-const CORE_LAYERS: [&str; 5] = ["model", "machine", "queries", "process", "migrate"];
+/// The layers of the core, by the names of their modules. Each may import only those before it.
+/// Everything else is types, which come first.
+const CORE_LAYERS: [&[&str]; 4] =
+    [&["machine", "rules", "decide", "fold"], &["queries"], &["process"], &["migrate"]];
+
+/// `None` for types.
+fn core_layer(module: &[String]) -> Option<usize> {
+    let top = module.first().filter(|name| ["machine", "process", "migrate"].contains(&&name[..]));
+    let name = top.or(module.get(1).filter(|name| *name != "machine"))?;
+    CORE_LAYERS.iter().position(|names| names.contains(&name.as_str()))
+}
+
+/// The module and text of each file of the core.
+fn core_modules() -> Vec<(Vec<String>, String)> {
+    let module = |file: &str| {
+        let path = file.trim_start_matches("crates/domain/src/").trim_end_matches(".rs");
+        path.split('/').filter(|name| *name != "mod").map(str::to_owned).collect()
+    };
+    let files = sources("crates/domain/src").into_iter();
+    files
+        .filter(|(file, _)| !file.ends_with("lib.rs"))
+        .map(|(file, text)| (module(&file), text))
+        .collect()
+}
 
 /// The name and text of each source file below a directory of the repository.
 fn sources(directory: &str) -> Vec<(String, String)> {
@@ -276,13 +298,23 @@ fn sources(directory: &str) -> Vec<(String, String)> {
 
 #[test]
 fn core_imports_run_one_way() {
-    let edges = sibling_imports("crates/domain/src");
-    assert!(edges.contains(&("queries".to_owned(), "machine".to_owned())));
-    let rank = |name: &str| CORE_LAYERS.iter().position(|layer| *layer == name);
-    for (from, to) in edges.iter().filter(|(from, _)| rank(from).is_some()) {
-        // Names at the crate's root have no rank.
-        assert!(rank(to).is_some() && rank(to) < rank(from), "{from} must not import {to}");
+    let mut layers = BTreeSet::new();
+    for (module, text) in core_modules() {
+        for path in imports(&text, &module) {
+            let (from, to) = (core_layer(&module), core_layer(&path));
+            // The crate's root has names of several layers.
+            let is_module = path[0].starts_with(char::is_lowercase);
+            assert!(is_module && to <= from, "{module:?} must not import {path:?}");
+            layers.insert((from, to));
+        }
+        // A subject's module is imported whole, and its layer is named where it is used.
+        let named = Regex::new(r"(?m)^[^/\n]*?\b(\w+)::(rules|decide|fold|queries)::").unwrap();
+        for found in named.captures_iter(text.split("\nmod tests {").next().unwrap()) {
+            let path = [found[1].to_owned(), found[2].to_owned()];
+            assert!(core_layer(&path) <= core_layer(&module), "{module:?} must not use {path:?}");
+        }
     }
+    assert!(layers.contains(&(Some(1), Some(0))));
 }
 
 /// A method is called without an import, so one in a later layer would hide a dependency.
@@ -290,13 +322,14 @@ fn core_imports_run_one_way() {
 fn core_types_have_methods_only_in_their_own_layer() {
     let definition = Regex::new(r"(?m)^(?:pub(?:\(.*?\))? )?(?:struct|enum) (\w+)").unwrap();
     let methods = Regex::new(r"(?m)^impl(?:<[^>]*>)? (?:\w+::)*(\w+)(?:<[^>]*>)? \{").unwrap();
-    for layer in &CORE_LAYERS[1..] {
-        let files = sources(&format!("crates/domain/src/{layer}"));
+    for layer in 0..CORE_LAYERS.len() {
+        let mut files = core_modules();
+        files.retain(|(module, _)| core_layer(module) == Some(layer));
         let defined = files.iter().flat_map(|(_, text)| definition.captures_iter(text));
         let own: BTreeSet<_> = defined.map(|found| found.extract::<1>().1[0]).collect();
         for (name, text) in &files {
             for found in methods.captures_iter(text) {
-                assert!(own.contains(&found[1]), "{name} adds methods to {}", &found[1]);
+                assert!(own.contains(&found[1]), "{name:?} adds methods to {}", &found[1]);
             }
         }
     }
@@ -308,7 +341,7 @@ const CARRIERS_OF_THE_LEVEL: [&str; 8] = [
     "model/mod.rs",
     "model/feature.rs",
     "machine/command/body.rs",
-    "machine/decide/cluster.rs",
+    "site/decide/cluster.rs",
     "machine/decide/dispatch.rs",
     "machine/event/mod.rs",
     "machine/state/stored.rs",

@@ -91,7 +91,7 @@ def routes() -> list[Endpoint]:
 
 def node_actions() -> list[str]:
     """Returns the values of `{action}` in the dashboard's paths for nodes."""
-    states = (REPOSITORY / "crates/domain/src/model/node/provision_state.rs").read_text()
+    states = (REPOSITORY / "crates/domain/src/node/provision_state.rs").read_text()
     verbs = re.findall(r'= "([\w-]+)"', states.partition('Verb, "verb"')[2].partition("}")[0])
     others = re.findall(r'Self::\w+ => "([a-z-]+)",', (API / "dashboard/node/verb.rs").read_text())
     check("deploy" in verbs and "reboot" in others, "cannot parse the dashboard's actions")

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use bessemer_domain::model::node::{ImageInput, ImageSpec, ResolvedImage};
+use bessemer_domain::deployment::{ImageInput, ImageSpec, ResolvedImage};
 
 use crate::disk::Image;
 use crate::world::World;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::allocation::GroupRequest;
+use bessemer_domain::allocation::GroupRequest;
 use bessemer_domain::model::ids::AllocationId;
-use bessemer_domain::model::node::NodeSpec;
+use bessemer_domain::node::NodeSpec;
 
 use crate::invariants::allocations_are_whole::require;
 use crate::sabotage::Sabotage;

@@ -42,10 +42,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::queries::rollout;
+use bessemer_domain::rollout;
 use faults::LIVENESS_LIMIT;
 use invariants::Violation;
 use invariants::copies_agree::{self, CopiesAgree};
+
 pub use sabotage::Sabotage;
 use world::{CONDUCTORS, MEMBERS, NODES, World};
 
@@ -209,14 +210,18 @@ fn unfinished_work(world: &World) -> String {
     let nodes: Vec<_> = state
         .nodes()
         .map(|node| {
-            let waiting = bessemer_domain::queries::effects::waiting_on(&state, node);
+            let waiting = bessemer_domain::plan::queries::waiting_on(&state, node);
             format!("{} is `{}`, waits for {waiting:?}", node.id, node.provision.state)
         })
         .collect();
     let rollouts: Vec<_> = state
         .rollouts()
         .filter_map(|rollout| {
-            Some(format!("rollout {}: {:?}", rollout.id, rollout::waiting_on(&state, rollout)?))
+            Some(format!(
+                "rollout {}: {:?}",
+                rollout.id,
+                rollout::queries::waiting_on(&state, rollout)?
+            ))
         })
         .collect();
     format!(

@@ -3,8 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use bessemer_domain::bmc::PowerState;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::PowerState;
 use futures::channel::oneshot;
 use uuid::Uuid;
 

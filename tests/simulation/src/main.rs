@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-
 use std::num::NonZero;
-
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,8 +11,7 @@ use std::time::Instant;
 use bessemer_simulation::disks::{self, WORLDS};
 use bessemer_simulation::search::{Coverage, Sequence};
 use bessemer_simulation::tenures::{Kind, Rules, Search};
-use bessemer_simulation::transcript;
-use bessemer_simulation::{run, run_comparing_copies};
+use bessemer_simulation::{run, run_comparing_copies, transcript};
 use clap::{Parser, Subcommand, ValueEnum};
 
 /// Runs the core in a model of the cluster, in virtual time, once for each seed.

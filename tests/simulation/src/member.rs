@@ -7,9 +7,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::{ClusterId, ConductorId, Incarnation, NodeId};
+use bessemer_domain::order::Action;
 use bessemer_domain::process::lease::{CHECKS_PER_LEASE, Leases};
 use bessemer_domain::{
-    Command, CommandBody, FeatureLevel, Outcome, RequestError, SealedEvent, State,
+    Command, CommandBody, FeatureLevel, Invalid, Outcome, RequestError, SealedEvent, State,
 };
 
 use crate::clock::WallClock;
@@ -19,8 +20,6 @@ use crate::raft::Entry;
 use crate::sabotage::Sabotage;
 use crate::sync::Watch;
 use crate::world::World;
-use bessemer_domain::Invalid;
-use bessemer_domain::model::order::Action;
 
 /// A conductor expires after this long without a heartbeat.
 pub(crate) const LEASE: Duration = Duration::from_secs(3);

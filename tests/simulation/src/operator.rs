@@ -2,23 +2,22 @@
 
 use std::rc::Rc;
 
-use bessemer_domain::machine::rules::rollout::stages;
+use bessemer_domain::deployment::DeploymentSpec;
 use bessemer_domain::model::ids::RolloutId;
-use bessemer_domain::model::node::{DeploymentSpec, ProvisionState};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::rollout::{
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::rollout::rules::stages;
+use bessemer_domain::rollout::{
     HealthCheck, HealthCheckKind, KeyLimit, Limits, Rollout, RolloutOptions, RolloutSpec,
-    RolloutVerb, Stage, Standing,
+    RolloutVerb, RolloutWork, Stage, Standing,
 };
-use bessemer_domain::model::selector::NodeKey;
+use bessemer_domain::selector::NodeKey;
 use bessemer_domain::{CommandBody, State};
 use serde_json::json;
 
 use crate::sabotage::Sabotage;
 use crate::user::MODELS;
 use crate::world::World;
-use bessemer_domain::model::order::Order;
-use bessemer_domain::model::rollout::RolloutWork;
 
 impl World {
     /// Runs rollouts in sequence during the fault phase, and waits for the last one to end.

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bessemer_domain::bmc::PowerTarget;
+use bessemer_domain::deployment::{DeploymentSpec, ImageDownloadSource};
 use bessemer_domain::model::ids::{CommandId, NodeId};
-use bessemer_domain::model::node::{
-    DeploymentSpec, ImageDownloadSource, Node, NodeSpec, PowerTarget, ProvisionState,
-    RequestedStep, Step,
-};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::{Node, NodeSpec, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::{RequestedStep, Step};
 use bessemer_domain::{CommandBody, Outcome, State};
 use futures::FutureExt;
 
@@ -20,8 +20,6 @@ use crate::member::encode;
 use crate::network::Host;
 use crate::sync::Watch;
 use crate::world::{CONDUCTORS, MEMBERS, World};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
 
 /// The timeout after which a user retries on a random member.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);

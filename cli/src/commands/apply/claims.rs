@@ -1,18 +1,17 @@
 //! Finds the host of each Metal3Machine, through an allocation of its name.
 
 use bessemer_client::Error;
-use bessemer_domain::model::allocation::CANDIDATE_NODES_MAX;
+use bessemer_domain::allocation::CANDIDATE_NODES_MAX;
 use bessemer_proto::v1::{
     Allocation, AllocationSpec, CreateAllocationRequest, DeleteAllocationRequest,
     GetAllocationRequest, GetNodeRequest, Node, NodeFilter, NodeSpec, UpdateAllocationRequest,
 };
 use tonic::Code;
 
-use super::Planned;
 use super::binding::{check_origin, is_in_reach, origin_in, origin_of_deployment, with_origin};
-use super::difference;
 use super::plan::{Reconciler, found};
 use super::work::creation;
+use super::{Planned, difference};
 use crate::commands::node::fan_out::{Outcomes, Show, together};
 use crate::failure::Failure;
 use crate::files::manifests::metal3::RESOURCE_CLASS;

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use bessemer_domain::model::node::capabilities;
+use bessemer_domain::boot::capabilities;
 use bessemer_proto::v1::{DeploymentSpec, Node, NodeSpec, PowerState};
 use serde_json::Value;
 

@@ -8,8 +8,7 @@ use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::preview_changes_request::Change;
 use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::v1::preview_changes_response::Outcome;
-use bessemer_proto::v1::{DeploymentSpec, NodeOrder, PreviewChangesRequest};
-
+use bessemer_proto::v1::{DeploymentSpec, NodeOrder, OrderPreview, PreviewChangesRequest};
 use tonic::Code;
 
 use super::difference::Step;
@@ -18,7 +17,6 @@ use super::work;
 use crate::failure::Failure;
 use crate::files::manifests::{Claim, Machine, Wanted};
 use crate::output::escaped;
-use bessemer_proto::v1::OrderPreview;
 
 /// The most changes that one request takes.
 const CHANGES_MAX: usize = 1000;

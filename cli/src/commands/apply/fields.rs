@@ -1,6 +1,6 @@
 //! Compares the fields of a manifest with those of a node, without I/O.
 
-use bessemer_domain::model::node::{RaidConfig, RaidLayout};
+use bessemer_domain::disk::{RaidConfig, RaidLayout};
 use bessemer_proto::v1::NodeSpec;
 use prost_types::Struct;
 use prost_types::value::Kind;

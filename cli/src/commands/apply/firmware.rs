@@ -3,7 +3,7 @@
 //! Settings are compared with the node's last reading. Metal3's updates name no version, so `apply`
 //! records in `extra` which URL it has flashed to each component.
 
-use bessemer_domain::model::baseline::typed_like;
+use bessemer_domain::firmware::baseline::typed_like;
 use bessemer_proto::v1::{
     Node, NodeFirmware, NodeSpec, RequestedStep, StepState, UpdateNodeRequest,
 };

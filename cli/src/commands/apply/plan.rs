@@ -4,10 +4,9 @@ use std::sync::Once;
 use std::time::Duration;
 
 use bessemer_client::Error;
-use bessemer_proto::v1::PowerState;
 use bessemer_proto::v1::{
     CompareSecretsRequest, GetNodeFirmwareRequest, GetNodeRequest, ListPortsRequest, Node,
-    NodeFirmware, ValidateNodeRequest,
+    NodeFirmware, PowerState, ValidateNodeRequest,
 };
 use tonic::Code;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bessemer_api::backup::{Restored, Survivor};
-use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::site::SiteCommand;
 use bessemer_runtime::chain;
 
 use super::backup;

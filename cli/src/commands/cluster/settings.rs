@@ -1,6 +1,6 @@
 //! `cluster settings`.
 
-use bessemer_domain::machine::rules::observe_only;
+use bessemer_domain::node::rules::observe_only;
 use bessemer_proto::v1::{
     GetSiteSettingsRequest, NodeFilter, SiteSetting, UpdateSiteSettingsRequest,
 };

@@ -14,12 +14,13 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+use bessemer_proto::v1::Event;
+use bessemer_wire::format_version::FormatVersion;
+
 use super::chain::{Witness, instant};
 use super::record::Record;
 use crate::failure::Failure;
 use crate::files::input;
-use bessemer_proto::v1::Event;
-use bessemer_wire::format_version::FormatVersion;
 
 /// Exceeds the size of the largest event.
 const LINE_BYTES_MAX: u64 = 64 << 20;

@@ -1,8 +1,8 @@
 //! The network interfaces and VIFs of Ironic's nodes.
 
 use bessemer_client::Client;
-use bessemer_domain::model::network::Backend;
-use bessemer_domain::model::site::settings::OFF;
+use bessemer_domain::network::Backend;
+use bessemer_domain::site::settings::OFF;
 use bessemer_proto::v1;
 use serde_json::Value;
 

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use bessemer_domain::model::node::HardwareType;
-use bessemer_domain::model::selector::{Field, Selector};
+use bessemer_domain::node::HardwareType;
+use bessemer_domain::selector::{Field, Selector};
 use serde_json::{Map, Value};
 
 use super::takeover::unmarked;

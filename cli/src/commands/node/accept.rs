@@ -1,6 +1,6 @@
 //! `node accept-machine`.
 
-use bessemer_domain::model::node::SystemIdentity;
+use bessemer_domain::identity::SystemIdentity;
 use bessemer_proto::v1::{AcceptMachineRequest, Node};
 
 use super::fan_out::{Change, NodeRequest};

@@ -7,11 +7,12 @@ use bessemer_wire::inventory::disk_from_proto;
 use serde_json::Value;
 
 use super::steps;
-use crate::output::{Column, View, json, quantity};
+use crate::failure::Failure;
+use crate::output::{Column, Format, View, json, print, quantity};
 
 pub(crate) const NODES: View<Node> = View {
     columns: &[
-        Column { title: "NAME", wide: false, cell: |node, _| super::label(node).to_owned() },
+        Column { title: "NAME", wide: false, cell: |node, _| super::name::label(node).to_owned() },
         Column { title: "STATE", wide: false, cell: |node, _| state(node) },
         Column { title: "POWER", wide: false, cell: |node, _| power(node) },
         Column { title: "PROGRESS", wide: false, cell: |node, _| progress(node) },
@@ -38,7 +39,7 @@ pub(crate) const NODES: View<Node> = View {
             cell: |node, _| quantity::with_units(&status(node).last_error),
         },
     ],
-    name: |node| super::label(node).to_owned(),
+    name: |node| super::name::label(node).to_owned(),
     fields: details,
 };
 
@@ -369,6 +370,16 @@ pub(crate) fn power_word(power: PowerState) -> &'static str {
 fn lessee(spec: &NodeSpec) -> String {
     let end = if spec.automatic_lessee { " (until undeployed)" } else { "" };
     format!("{}{end}", spec.lessee)
+}
+
+/// Prints a changed node: `sentence` in the table formats, and otherwise the node itself.
+pub(super) fn answer(format: Format, node: &Node, sentence: &str) -> Result<(), Failure> {
+    match format {
+        Format::Table | Format::Wide => {
+            print(&format!("node {} {sentence}\n", super::name::label(node)))
+        }
+        Format::Json | Format::Yaml | Format::Name => format.show(node, &NODES),
+    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use bessemer_proto::v1::{
 };
 
 use super::fan_out::{NodeRequest, Verb};
-use super::order::Order;
+use super::order::{Order, OrderOptions};
 use crate::arguments::{ArgumentError, DigestWait, KeyValue};
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::partition_arguments::PartitionArguments;
@@ -58,18 +58,6 @@ pub(crate) struct Rebuild {
     order: Order,
     #[command(flatten)]
     reset: Reset,
-}
-
-/// The options that apply to one order, and that no rebuild inherits.
-#[derive(Debug, Clone, Copy, Default, clap::Args)]
-pub(crate) struct OrderOptions {
-    /// Put each node's own `network_data` on its config drive
-    #[arg(long, help_heading = "Config drive")]
-    pub(crate) node_network_data: bool,
-    /// Start the system from the agent, without a firmware boot, where that is possible. Needs a
-    /// config drive, and cloud-init in the image
-    #[arg(long, help_heading = "Image")]
-    pub(crate) kexec: bool,
 }
 
 /// Parts of the previous deployment that a rebuild drops.
@@ -288,7 +276,7 @@ impl DeploymentArguments {
             boot_timeout_seconds: match self.boot_timeout {
                 Some(chosen) => u32::try_from(chosen.as_secs()).unwrap_or(u32::MAX).max(1),
                 None if self.wait_for_boot => {
-                    bessemer_domain::model::node::DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS
+                    bessemer_domain::deployment::DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS
                 }
                 None => 0,
             },

@@ -5,10 +5,10 @@ use std::time::SystemTime;
 
 use bessemer_client::Error;
 use bessemer_proto::message;
-use bessemer_proto::v1::preview_changes_request::{self, change::Request};
+use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::v1::{
     CreateNodeRequest, DeleteNodeRequest, GetNodeRequest, Node, NodeSpec, PreviewChangesRequest,
-    UpdateNodeRequest,
+    UpdateNodeRequest, preview_changes_request,
 };
 use prost_types::FieldMask;
 use uuid::Uuid;
@@ -62,7 +62,11 @@ impl Create {
             })
             .await?;
         print_warnings(&node, node.status.iter().flat_map(|it| &it.order_warnings));
-        super::answer(session.format, &node, &format!("enrolled, `{}`", super::state(&node)))
+        super::columns::answer(
+            session.format,
+            &node,
+            &format!("enrolled, `{}`", super::name::state(&node)),
+        )
     }
 }
 
@@ -205,7 +209,7 @@ async fn preview_edit(
     let mut refusals = Vec::new();
     for batch in nodes.chunks(PREVIEWS_MAX) {
         let change = |node: &Node| {
-            let request = Some(request(super::label(node).to_owned()));
+            let request = Some(request(super::name::label(node).to_owned()));
             message!(preview_changes_request::Change { request })
         };
         let request =

@@ -120,7 +120,7 @@ impl Change {
             Some(SelectedNodes::One(node)) => {
                 let node = ask(self.asked(node)).await?;
                 print_warnings(&node, node.status.iter().flat_map(|it| &it.order_warnings));
-                super::answer(session.format, &node, &sentence(&node))
+                super::columns::answer(session.format, &node, &sentence(&node))
             }
             // The words of an unquoted value are parsed as node names, so check all names before
             // changing anything.

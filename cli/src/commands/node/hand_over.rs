@@ -48,9 +48,11 @@ pub(super) async fn run(
         node.status.get_or_insert_default().order_warnings = handed.warnings;
     }
     match nodes.first().filter(|_| is_single) {
-        Some(node) => {
-            super::answer(session.format, node, &format!("handed over, version {}", node.version))
-        }
+        Some(node) => super::columns::answer(
+            session.format,
+            node,
+            &format!("handed over, version {}", node.version),
+        ),
         None => session.format.list(&nodes, &NODES),
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use bessemer_domain::ErrorCode;
 use bessemer_proto::v1::{
     CreateNodeRequest, EnrollMachinesRequest, EnrolledMachine, GetNodeRequest,
     ListConductorsRequest,
@@ -12,12 +13,11 @@ use futures::{StreamExt, stream};
 use crate::arguments::to_proto;
 use crate::commands::node::enroll::{AT_ONCE, confirm, finish, read_certificate, report_existing};
 use crate::failure::Failure;
-use crate::files::input::{self};
+use crate::files::input;
 use crate::files::inventory::columns::Choice;
 use crate::files::inventory::{self, Machine, Options};
 use crate::output::{escaped, print};
 use crate::session::Session;
-use bessemer_domain::ErrorCode;
 
 /// `node import`.
 #[derive(Debug, clap::Args)]

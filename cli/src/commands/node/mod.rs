@@ -16,6 +16,7 @@ pub(crate) mod history;
 mod import;
 mod logs;
 mod management;
+mod name;
 pub(crate) mod operations;
 pub(crate) mod order;
 mod power;
@@ -35,12 +36,12 @@ mod vif;
 pub(crate) mod wait;
 mod watch;
 
-use bessemer_proto::v1::Node;
 use clap::Subcommand;
 
 use crate::failure::Failure;
-use crate::output::{Format, print};
 use crate::session::Session;
+
+pub(crate) use self::name::{label, state};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
@@ -164,26 +165,5 @@ impl NodeCommand {
             Self::Health(health) => health.run(session).await,
             Self::Changes(changes) => changes.run(session).await,
         }
-    }
-}
-
-/// The display name: the name, or the id if there is no name.
-pub(crate) fn label(node: &Node) -> &str {
-    match &node.metadata {
-        Some(metadata) if metadata.name.is_empty() => &metadata.id,
-        Some(metadata) => &metadata.name,
-        None => "",
-    }
-}
-
-pub(crate) fn state(node: &Node) -> &str {
-    node.status.as_ref().map_or("", |status| &status.provision_state)
-}
-
-/// Prints a changed node: `sentence` in the table formats, and otherwise the node itself.
-fn answer(format: Format, node: &Node, sentence: &str) -> Result<(), Failure> {
-    match format {
-        Format::Table | Format::Wide => print(&format!("node {} {sentence}\n", label(node))),
-        Format::Json | Format::Yaml | Format::Name => format.show(node, &columns::NODES),
     }
 }

@@ -1,6 +1,6 @@
 //! A node's events, condensed to one row for each operation and each step.
 
-use bessemer_domain::model::operation::OperationKind;
+use bessemer_domain::order::operation::OperationKind;
 use bessemer_proto::v1::Event;
 use prost_types::Timestamp;
 use serde_json::Value;

@@ -7,9 +7,10 @@ use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{ImageSpec, Node, NodeOrder, PowerTarget};
 
 use super::fan_out::{NodeRequest, Verb};
+use super::name::label;
+use super::preview;
 use super::refusal::with_options;
 use super::selection::SelectedNodes;
-use super::{label, preview};
 use crate::commands::upload;
 use crate::confirm::{self, Confirm};
 use crate::failure::Failure;
@@ -53,7 +54,7 @@ pub(crate) struct Order {
     #[arg(skip)]
     pub(super) reset: Vec<String>,
     #[arg(skip)]
-    pub(super) options: super::deploy::OrderOptions,
+    pub(super) options: OrderOptions,
     #[arg(skip)]
     pub(super) exact_boot_timeout: bool,
 }
@@ -210,4 +211,16 @@ fn name_of(action: &Action) -> &'static str {
         Action::Power(_) => "power-off",
         _ => "deploy",
     }
+}
+
+/// The options that apply to one order, and that no rebuild inherits.
+#[derive(Debug, Clone, Copy, Default, clap::Args)]
+pub(crate) struct OrderOptions {
+    /// Put each node's own `network_data` on its config drive
+    #[arg(long, help_heading = "Config drive")]
+    pub(crate) node_network_data: bool,
+    /// Start the system from the agent, without a firmware boot, where that is possible. Needs a
+    /// config drive, and cloud-init in the image
+    #[arg(long, help_heading = "Image")]
+    pub(crate) kexec: bool,
 }

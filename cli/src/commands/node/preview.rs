@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use bessemer_client::Error;
-use bessemer_domain::queries::preview::without_fates;
+use bessemer_domain::order::queries::preview::without_fates;
 use bessemer_proto::v1::{Node, NodeOrder, OrderPreview};
 use bessemer_wire::preview::{DISK_COLUMNS, disk_rows, summary};
 use futures::{StreamExt, stream};
 use tonic::Code;
 
 use super::columns::NODES;
-use super::label;
+use super::name::label;
 use super::refusal::in_options;
 use super::selection::REQUESTS_MAX;
 use crate::failure::Failure;

@@ -1,7 +1,7 @@
 //! `node list` and `node show`.
 
-use bessemer_domain::model::node::HardwareType;
-use bessemer_domain::model::selector::Selector;
+use bessemer_domain::node::HardwareType;
+use bessemer_domain::selector::Selector;
 use bessemer_proto::v1::{GetNodeHealthRequest, GetNodeRequest, NodeFilter};
 
 use super::columns::NODES;

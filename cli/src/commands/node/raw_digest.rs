@@ -25,7 +25,7 @@ pub(super) async fn complete(client: &Client, mut node: Node, deadline: Option<I
         eprintln!(
             "{} is `active`; waiting for the image cache to compute the raw digest of {}. \
              With --no-wait-for-digest, deploy, rebuild and apply do not",
-            super::label(&node),
+            super::name::label(&node),
             bessemer_wire::quantity::bytes(image.raw_size_bytes)
         );
     });
@@ -54,7 +54,9 @@ async fn poll(client: &Client, deployed: &Node, image: &str) -> Option<Node> {
         let request = GetNodeRequest { node: id.clone(), ..Default::default() };
         let mut node = client.get_node(request).await.ok()?;
         node.status.as_mut()?.operation.clone_from(&deployed.status.as_ref()?.operation);
-        if super::state(&node) != "active" || deployment(&node)?.id != deployment(deployed)?.id {
+        if super::name::state(&node) != "active"
+            || deployment(&node)?.id != deployment(deployed)?.id
+        {
             return None;
         }
         if image_without_digest(&node).is_none() {

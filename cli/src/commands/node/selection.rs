@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashSet};
 
 use bessemer_domain::Cause;
-use bessemer_domain::model::selector::{Field, NodeKey, Requirement, Selector};
-use bessemer_domain::queries::selection::describe_skip;
+use bessemer_domain::selector::queries::describe_skip;
+use bessemer_domain::selector::{Field, NodeKey, Requirement, Selector};
 use bessemer_proto::message;
 use bessemer_proto::v1::{GetNodeRequest, Node, SelectNodesRequest, SelectNodesResponse};
 use futures::{StreamExt, TryStreamExt, stream};

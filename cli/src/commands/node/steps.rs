@@ -84,7 +84,7 @@ pub(super) fn message(status: &NodeStatus) -> Option<&str> {
 }
 
 fn heading(node: &Node, status: &NodeStatus) -> String {
-    let name = style(super::label(node)).bold().for_stderr();
+    let name = style(super::name::label(node)).bold().for_stderr();
     if status.target_provision_state.is_empty() {
         return format!("{name}  {}", status.provision_state);
     }
@@ -136,7 +136,7 @@ pub(crate) fn plain(node: &Node) -> Plain {
         (None, None, Some(waiting)) => format!("waiting for {}", waiting.what),
         (None, _, None) => String::new(),
     };
-    Plain { about: super::label(node).to_owned(), stage, figures }
+    Plain { about: super::name::label(node).to_owned(), stage, figures }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use bessemer_proto::v1::{AttachVifRequest, DetachVifRequest, GetNodeRequest, Vif};
 use clap::Subcommand;
 
-use super::answer;
+use super::columns::answer;
 use crate::arguments::Mutation;
 use crate::failure::Failure;
 use crate::output::{Column, View};

@@ -25,7 +25,7 @@ pub(super) async fn settle(
     let shown = request_warnings(&node, goal);
     print_warnings(&node, shown.iter());
     if !is_awaited(&node, goal, wait) {
-        return super::answer(session.format, &node, &progress(&node, goal));
+        return super::columns::answer(session.format, &node, &progress(&node, goal));
     }
     let began = Instant::now();
     let mut screen = Screen::stderr();
@@ -41,7 +41,7 @@ pub(super) async fn settle(
         Goal::Staged => format!("has the image staged after {took}"),
         Goal::Cleaned => progress(&node, goal),
         _ => {
-            format!("is `{}` after {took}", super::state(&node))
+            format!("is `{}` after {took}", super::name::state(&node))
         }
     };
     let addresses = node
@@ -52,7 +52,7 @@ pub(super) async fn settle(
     let at = addresses
         .filter(|it| !it.is_empty() && *goal == Goal::State("active"))
         .map(|it| format!(", at {it}"));
-    super::answer(session.format, &node, &(sentence + &at.unwrap_or_default()))
+    super::columns::answer(session.format, &node, &(sentence + &at.unwrap_or_default()))
 }
 
 fn is_deployment(goal: &Goal) -> bool {
@@ -68,10 +68,10 @@ pub(super) fn is_awaited(node: &Node, goal: &Goal, wait: &Wait) -> bool {
 fn progress(node: &Node, goal: &Goal) -> String {
     match node.status.as_ref().map(|status| &status.target_provision_state) {
         Some(target) if !target.is_empty() => {
-            format!("is `{}`, on its way to `{target}`", super::state(node))
+            format!("is `{}`, on its way to `{target}`", super::name::state(node))
         }
         _ if *goal == Goal::Managed => "is waiting for its BMC to apply the change".to_owned(),
-        _ => format!("is `{}`", super::state(node)),
+        _ => format!("is `{}`", super::name::state(node)),
     }
 }
 
@@ -106,12 +106,12 @@ pub(crate) async fn follow(
 }
 
 fn failed(node: &Node, goal: &Goal, message: &str) -> Failure {
-    let mut failure = Failure::failed(format!("node {}: {message}", super::label(node)));
+    let mut failure = Failure::failed(format!("node {}: {message}", super::name::label(node)));
     let operation = node.status.as_ref().and_then(|status| status.operation.as_ref());
     if operation
         .is_some_and(|it| it.state == "superseded" || (it.has_successor && it.ended_by.is_empty()))
     {
-        let name = super::label(node);
+        let name = super::name::label(node);
         return failure
             .hint(format!("`bessemer operation list --node {name}` shows the later orders"));
     }
@@ -125,12 +125,12 @@ fn failed(node: &Node, goal: &Goal, message: &str) -> Failure {
 }
 
 fn timed_out(node: &Node, goal: &Goal, timeout: Duration) -> Failure {
-    let name = super::label(node);
+    let name = super::name::label(node);
     let waiting = node.status.as_ref().and_then(|status| status.waiting_on.as_ref());
     let waiting = waiting.map(|on| format!(", waiting for {}", on.what)).unwrap_or_default();
     let message = format!(
         "node {name} is still `{}` after {}{waiting}",
-        super::state(node),
+        super::name::state(node),
         quantity::duration(timeout)
     );
     let abort = match goal {
@@ -143,8 +143,8 @@ fn timed_out(node: &Node, goal: &Goal, timeout: Duration) -> Failure {
 }
 
 fn next_commands(node: &Node) -> String {
-    let name = super::label(node);
-    match super::state(node) {
+    let name = super::name::label(node);
+    match super::name::state(node) {
         _ if node.status.as_ref().is_some_and(|status| status.can_revert) => format!(
             "nothing was written: `bessemer node abort {name}` returns it to `active` with \
              its previous deployment"
@@ -175,7 +175,7 @@ fn next_commands(node: &Node) -> String {
 }
 
 fn history_hint(node: &Node) -> String {
-    format!("`bessemer node history {}` shows what happened", super::label(node))
+    format!("`bessemer node history {}` shows what happened", super::name::label(node))
 }
 
 /// The warnings in the response to an order. Those about the order are in no later reading. The
@@ -209,6 +209,10 @@ pub(super) fn warn(node: &Node, shown: &[String]) {
 
 pub(super) fn print_warnings<'a>(node: &Node, warnings: impl Iterator<Item = &'a String>) {
     for warning in warnings {
-        eprintln!("warning: {}: {}", super::label(node), escaped(&quantity::with_units(warning)));
+        eprintln!(
+            "warning: {}: {}",
+            super::name::label(node),
+            escaped(&quantity::with_units(warning))
+        );
     }
 }

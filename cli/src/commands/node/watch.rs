@@ -8,7 +8,7 @@ use bessemer_proto::v1::{Node, NodeFilter, WatchNodesRequest};
 use futures::StreamExt;
 
 use super::columns::NODES;
-use super::label;
+use super::name::label;
 use crate::failure::Failure;
 use crate::output::{Format, escaped, json, print};
 use crate::session::Session;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bessemer_client::Error;
 use bessemer_domain::Invalid;
-use bessemer_domain::model::baseline::Drift;
-use bessemer_domain::model::selector::{Field, NodeKey, Selector};
+use bessemer_domain::firmware::baseline::Drift;
+use bessemer_domain::selector::{Field, NodeKey, Selector};
 use bessemer_proto::message;
 use bessemer_proto::v1::health_check::{CallBack, Kind};
 use bessemer_proto::v1::{
@@ -16,7 +16,8 @@ use bessemer_proto::v1::{
 
 use super::{follow, label, status, view};
 use crate::arguments::{Mutation, Wait, duration};
-use crate::commands::node::deploy::{DeploymentArguments, OrderOptions, Reset};
+use crate::commands::node::deploy::{DeploymentArguments, Reset};
+use crate::commands::node::order::OrderOptions;
 use crate::commands::node::preview;
 use crate::commands::node::refusal::with_options;
 use crate::commands::node::selection::{Selection, skipped};

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use bessemer_domain::model::node::HardwareType;
+use bessemer_domain::node::HardwareType;
 use serde_json::{Map, Value};
 
 use super::Options;

@@ -1,6 +1,6 @@
 //! Translates the entries of NetBox, MAAS and OpenShift to the keys of instackenv.json.
 
-use bessemer_domain::model::node::safety_key_like;
+use bessemer_domain::node::safety_key_like;
 use serde_json::{Map, Value};
 
 use super::node::{is_empty, text};

@@ -2,7 +2,7 @@
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::network::port::MacAddress;
 use bessemer_proto::v1::{CreateNodeRequest, PortSpec};
 use bessemer_wire::spec::{name_from_proto, node_name_for};
 use serde_json::{Map, Value, json};
@@ -72,7 +72,7 @@ pub(crate) fn machine(entry: Value, options: &Options) -> Machine {
             || node::OPTIONAL.contains(&key)
     };
     for (key, _) in node.iter().filter(|(key, value)| !is_known(key, value) && !is_empty(value)) {
-        match bessemer_domain::model::node::safety_key_like(key) {
+        match bessemer_domain::node::safety_key_like(key) {
             Some(right) => problems.push(format!("`{key}` has no effect; use {right} instead")),
             None => lost.push(key.clone()),
         }

@@ -13,6 +13,7 @@ mod tests;
 use serde_json::Value;
 
 use self::columns::Choice;
+
 pub(crate) use self::machine::{Machine, machine};
 use self::node::is_empty;
 use crate::files::input::yaml;

@@ -1,7 +1,7 @@
 //! A node in the form of Ironic's API, which its inventory files share. Pure.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{HardwareType, implementations};
+use bessemer_domain::node::{HardwareType, implementations};
 use bessemer_proto::v1::NodeSpec;
 use prost::{Message, Name};
 use serde_json::{Map, Value, json};

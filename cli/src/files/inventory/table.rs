@@ -1,6 +1,6 @@
 //! Tables of machines. Each row becomes an entry with the keys of instackenv.json.
 
-use bessemer_domain::model::node::safety_key_like;
+use bessemer_domain::node::safety_key_like;
 use serde_json::{Value, json};
 
 use super::columns::{self, Field, meaning};

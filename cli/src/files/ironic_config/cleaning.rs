@@ -126,7 +126,7 @@ fn apply_step_source(options: &mut Options) -> Result<(), Untranslatable> {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::model::site::settings;
+    use bessemer_domain::site::settings;
 
     use super::super::{effective, options, translate};
     use super::*;

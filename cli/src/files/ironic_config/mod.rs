@@ -5,7 +5,7 @@ pub(crate) mod effective;
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::model::node::DeployInterface;
+use bessemer_domain::deployment::DeployInterface;
 use bessemer_runtime::text::entries;
 use toml::{Table, Value};
 

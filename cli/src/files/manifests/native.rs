@@ -1,6 +1,6 @@
 //! Our own kind, `Node`: the fields that `node show -o yaml` shows, and no others.
 
-use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::network::port::MacAddress;
 use bessemer_proto::v1::{DeploymentSpec, NodeSpec};
 use prost::{Message, Name};
 use serde::Deserialize;

@@ -1,6 +1,6 @@
 //! Our own kind, `Runbook`: the fields of `bessemer runbook create`.
 
-use bessemer_domain::model::template::TemplateKind;
+use bessemer_domain::plan::template::TemplateKind;
 use bessemer_proto::v1::TemplateSpec;
 use bessemer_wire::template;
 use serde::Deserialize;

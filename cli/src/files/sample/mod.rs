@@ -7,11 +7,10 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use fat::FatFile;
 use gpt::disk::LogicalBlockSize;
 use gpt::{GptConfig, mbr, partition_types};
 use uuid::Uuid;
-
-use fat::FatFile;
 
 /// Size of the disk that the image describes.
 const DISK_BYTES: u64 = 256 * 1024 * 1024;

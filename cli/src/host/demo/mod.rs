@@ -17,12 +17,13 @@ use bessemer_proto::v1::{
     ConfigDrive, DeployNodeRequest, DeploymentSpec, Image, ImageSpec, Node, NodeVerbRequest,
     PrepareImageRequest,
 };
-use bessemer_runtime::chain;
-use bessemer_runtime::telemetry;
+use bessemer_runtime::{chain, telemetry};
 use clap::Args;
+use compare::Checked;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use serde_json::json;
+use story::StageReporter;
 use tokio_util::sync::CancellationToken;
 
 use crate::arguments::to_struct;
@@ -36,9 +37,6 @@ use crate::host::dev::{Cluster, ClusterConfig};
 use crate::host::machines;
 use crate::output::{print, quantity};
 use crate::progress::{Screen, Transfer};
-
-use compare::Checked;
-use story::StageReporter;
 
 /// Started under this name, the program runs the agent (see `main`). Each agent is a separate
 /// process, so that its reported memory use is accurate.

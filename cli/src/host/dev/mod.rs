@@ -9,8 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bessemer_hardware::fake::{AgentRunner, InProcessAgents};
-use bessemer_runtime::chain;
-use bessemer_runtime::telemetry;
+use bessemer_runtime::{chain, telemetry};
 use clap::Args;
 
 pub(crate) use cluster::{Cluster, ClusterConfig, machines_dir};

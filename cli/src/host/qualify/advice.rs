@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::JsonMap;
-use bessemer_domain::model::site::Site;
-use bessemer_domain::model::site::settings::BOOT_SECONDS;
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::site::Site;
+use bessemer_domain::site::settings::BOOT_SECONDS;
 use bessemer_hardware::redfish::{Timeouts, transcript};
 use bessemer_proto::v1;
 use bessemer_wire::mask::{MASK, masked};

@@ -1,14 +1,14 @@
 //! The level `boot`: an inspection by the agent, which writes to no disk.
 
 use bessemer_client::Goal;
-use bessemer_domain::machine::rules::observe_only;
-use bessemer_domain::model::node::JsonMap;
-use bessemer_domain::model::site::settings::RECORD_CONSOLES;
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::rules::observe_only;
+use bessemer_domain::site::settings::RECORD_CONSOLES;
 use bessemer_hardware::Bmc;
 use bessemer_hardware::redfish::transcript;
+use bessemer_proto::message;
 use bessemer_proto::v1::node_order::Action;
-use bessemer_proto::v1::{PowerState, PowerTarget};
-use bessemer_proto::{message, v1};
+use bessemer_proto::v1::{self, PowerState, PowerTarget};
 use bessemer_runtime::text::legacy;
 use serde_json::json;
 

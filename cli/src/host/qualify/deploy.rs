@@ -3,7 +3,8 @@
 use std::time::Instant;
 
 use bessemer_client::Goal;
-use bessemer_domain::model::node::{Architecture, StaticNetwork};
+use bessemer_domain::boot::StaticNetwork;
+use bessemer_domain::identity::Architecture;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::{message, v1};
 

@@ -1,7 +1,7 @@
 //! Protects all disks but the one that may be written, and binds each order to that disk.
 
 use bessemer_client::Goal;
-use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::JsonMap;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::{message, v1};
 use serde_json::{Value, json};

@@ -32,6 +32,7 @@ use tokio::time::timeout;
 
 use self::archive::Archive;
 use self::interrupts::Interrupts;
+
 pub(crate) use self::options::Qualify;
 use self::report::Level;
 use self::run::Run;

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::process::Stdio;
 use std::time::Duration;
 
-use bessemer_domain::model::site::{Site, settings};
+use bessemer_domain::site::{Site, settings};
 use bessemer_host::files::HostDirs;
 use bessemer_host::manager::check_network_boot;
 use bessemer_host::plan::dnsmasq;

@@ -4,10 +4,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bessemer_domain::machine::rules::observe_only;
-use bessemer_domain::model::node::{JsonMap, NodeSpec, StaticNetwork, key_problems};
-use bessemer_domain::model::port::MacAddress;
-use bessemer_domain::model::site::settings;
+use bessemer_domain::boot::StaticNetwork;
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::network::port::MacAddress;
+use bessemer_domain::node::rules::observe_only;
+use bessemer_domain::node::{NodeSpec, key_problems};
+use bessemer_domain::site::settings;
 
 use super::disk_summary::is_same_serial;
 use super::report::Level;

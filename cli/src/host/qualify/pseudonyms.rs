@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::LazyLock;
 
-use bessemer_domain::model::node::SystemIdentity;
+use bessemer_domain::identity::SystemIdentity;
 use bessemer_wire::mask::MASK;
 use regex::{Captures, Regex, RegexBuilder};
 use serde_json::Value;

@@ -5,8 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use bessemer_client::Goal;
-use bessemer_domain::machine::rules::observe_only;
-use bessemer_domain::model::node::{HardwareType, JsonMap, SystemIdentity};
+use bessemer_domain::identity::SystemIdentity;
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::HardwareType;
+use bessemer_domain::node::rules::observe_only;
 use bessemer_hardware::Bmc;
 use bessemer_hardware::redfish::{Finding, Machine, Probe, Redfish, transcript};
 use bessemer_proto::{message, v1};

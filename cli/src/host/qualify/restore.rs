@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use bessemer_domain::model::node::{SystemIdentity, differs};
+use bessemer_domain::identity::{SystemIdentity, differs};
 use bessemer_hardware::SystemInfo;
 use bessemer_hardware::redfish::{SavedState, transcript};
 use serde_json::Value;

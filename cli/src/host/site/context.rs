@@ -1,6 +1,6 @@
 //! The administrator's context on a host.
 
-use bessemer_domain::model::site::ports;
+use bessemer_domain::site::ports;
 use bessemer_host::files::{HostDirs, Membership, url};
 use bessemer_runtime::tls;
 

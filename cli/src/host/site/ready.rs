@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bessemer_client::{Client, Error};
-use bessemer_domain::model::site::ports;
+use bessemer_domain::site::ports;
 use bessemer_host::files::{HostDirs, Membership};
 use bessemer_host::manager::is_retired;
 use bessemer_proto::v1;

@@ -4,8 +4,9 @@ use crate::machine::{
     Accepted, Command, CommandBody, Event, Outcome, SealedEvent, State, Subject, decide,
 };
 use crate::model::ids::{CommandId, NodeId, RestorationId, RolloutId};
-use crate::model::rollout::{RolloutOptions, RolloutPlan, RolloutSpec};
 use crate::model::{ErrorKind, RequestError, Revision, Timestamp};
+use crate::rollout::{self, RolloutOptions, RolloutPlan, RolloutSpec};
+use crate::{allocation, identity, network, order, tenant};
 
 impl State {
     /// Decides a command and folds its events. Idempotent: a retry returns the first outcome and no
@@ -27,6 +28,9 @@ impl State {
                 self.seal_all(&command.actor, command.id, Some(&command.body), events, &mut sealed);
                 self.follow_rollouts(command.id, &mut sealed);
                 self.place_nodes(command, misplaced, &mut sealed);
+                if cfg!(debug_assertions) {
+                    sealed.iter().for_each(|event| self.assert_invariants(&event.record.subject));
+                }
                 (Ok(self.accepted(&sealed)), sealed)
             }
             Err(refused) => (Err(refused), Vec::new()),
@@ -57,19 +61,19 @@ impl State {
         sealed: &mut Vec<SealedEvent>,
     ) {
         let first = sealed.len();
-        let effects = decide::tenure::Effects::of(self, body, &events);
+        let effects = tenant::decide::Effects::of(self, body, &events);
         sealed.extend(events.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
         for (id, effects) in &effects {
-            for follow in decide::tenure::FOLLOWERS {
+            for follow in tenant::decide::FOLLOWERS {
                 let next = self.node(*id).map(|it| follow(self, it, effects)).unwrap_or_default();
                 sealed.extend(next.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
             }
         }
-        let marks = decide::duplicates::changes(self, &sealed[first..]);
+        let marks = identity::decide::duplicates::changes(self, &sealed[first..]);
         sealed.extend(marks.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
-        let kept = decide::allocation::expiry::cancellations(self, &sealed[first..]);
+        let kept = allocation::decide::expiry::cancellations(self, &sealed[first..]);
         sealed.extend(kept.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
-        let ends = decide::operation::ends(self, &sealed[first..]);
+        let ends = order::decide::operation::ends(self, &sealed[first..]);
         sealed.extend(ends.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
     }
 
@@ -116,7 +120,7 @@ impl State {
         nodes: &[NodeId],
         image_bytes: Option<u64>,
     ) -> Result<RolloutPlan, RequestError> {
-        decide::rollout::plan(self, spec, options, nodes, image_bytes)
+        rollout::decide::plan(self, spec, options, nodes, image_bytes)
     }
 
     /// Records that this state comes from a backup, and holds all nodes. This is not a command: it
@@ -150,8 +154,8 @@ impl State {
             }
             for id in concerned {
                 while let Some(rollout) = self.rollouts.get(&id) {
-                    let mut next = decide::rollout::follow(self, rollout, node);
-                    decide::network::complete_plans(self, &mut next);
+                    let mut next = rollout::decide::follow(self, rollout, node);
+                    network::decide::complete_plans(self, &mut next);
                     if next.is_empty() {
                         break;
                     }

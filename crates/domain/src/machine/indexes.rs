@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::machine::ring::Rings;
+use crate::allocation::{Allocation, Membership};
+use crate::conductor::ring::Rings;
+use crate::firmware::baseline::Baseline;
+use crate::identity::BmcTarget;
 use crate::model::Timestamp;
-use crate::model::allocation::{Allocation, Membership};
-use crate::model::baseline::Baseline;
 use crate::model::ids::{AllocationId, NodeId, NodeName, RolloutId, TemplateId};
-use crate::model::node::{BmcTarget, Node, NodeSpec, ProvisionState};
+use crate::node::{Node, NodeSpec, ProvisionState};
 
 /// Derived from the rest of the state, and rebuilt when a state is loaded.
 #[derive(Debug, Clone, Default)]

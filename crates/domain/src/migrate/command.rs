@@ -6,12 +6,12 @@
 use serde::de::DeserializeOwned;
 use serde_json::{Result, Value, json};
 
-use crate::machine::{Command, CommandBody, State};
-use crate::machine::{RecordedBinding, RecordedRollout};
-use crate::model::node::{DeploymentSpec, FieldChange};
-use crate::model::order::{Action, DeployOrder, PreviewCondition};
-use crate::model::rollout::RolloutOptions;
+use crate::deployment::DeploymentSpec;
+use crate::machine::{Command, CommandBody, RecordedBinding, RecordedRollout, State};
 use crate::model::{Details, ErrorKind, Invalid, RequestError};
+use crate::node::FieldChange;
+use crate::order::{Action, DeployOrder, PreviewCondition};
+use crate::rollout::RolloutOptions;
 
 /// Decodes a command of any level. A rebuild is completed from `state`, as its decision did then.
 pub(super) fn decode(state: &State, json: &[u8]) -> Result<Command> {

@@ -8,12 +8,13 @@
 
 use uuid::{Uuid, Version};
 
+use crate::allocation::AllocationOutcome;
 use crate::machine::State;
-use crate::machine::record::data::protects_disks;
 use crate::model::FeatureLevel;
-use crate::model::allocation::AllocationOutcome;
-use crate::model::node::{Node, Step};
-use crate::model::tenure::{Item, Label, Tenure};
+use crate::node::Node;
+use crate::plan::Step;
+use crate::tenant::fold::data::protects_disks;
+use crate::tenant::{Item, Label, Tenure};
 
 pub(super) const LAST: FeatureLevel = FeatureLevel(8);
 

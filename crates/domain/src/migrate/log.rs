@@ -10,12 +10,12 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::Reader;
-use crate::machine::record::hold::has_work;
 use crate::machine::{
     Accepted, Command, CommandBody, Event, EventRecord, SealedEvent, State, Subject,
 };
 use crate::model::ids::{CommandId, NodeId};
 use crate::model::{EventHash, FeatureLevel, Timestamp};
+use crate::node::fold::hold::has_work;
 
 /// A crash loses the events of half a minute at most. More than this means that files are missing.
 pub const LOST_SPAN_MAX: Duration = Duration::from_secs(120);

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use super::{Reader, level_7};
 use crate::machine::{Event, EventRecord, State, Subject};
 use crate::model::ids::NodeId;
-use crate::model::site::SiteChange;
-use crate::model::site::settings::OBSERVE_ONLY;
 use crate::model::{EventHash, FeatureLevel, Revision};
+use crate::site::SiteChange;
+use crate::site::settings::OBSERVE_ONLY;
 
 /// An event with its hash.
 pub type Hashed = (EventRecord, EventHash);

@@ -10,8 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Result, Value};
 
-use crate::machine::State;
-use crate::machine::{RecordedBinding, RecordedRollout};
+use crate::machine::{RecordedBinding, RecordedRollout, State};
 use crate::model::FeatureLevel;
 use crate::model::ids::ConductorId;
 

@@ -7,13 +7,13 @@
 //! | a kickstart template | [`Private::Kickstart`] | whole | those who may deploy |
 //! | a file of `properties.inject_files` | [`Private::Whole`] | whole | those who may deploy |
 //! | the secret of a machine's URLs | [`Private::Whole`] | whole | nobody |
-//! | a config drive | [`super::node::ConfigDrive::change_private_parts`] | by part | those who may deploy |
+//! | a config drive | [`crate::deployment::ConfigDrive::change_private_parts`] | by part | those who may deploy |
 //! | the hash of a rescue password | its command | whole | nobody |
 
 use serde_json::Value;
 
 use super::json::JsonMap;
-use super::node::{is_listed_as_secret, resembles_secret};
+use crate::node::{is_listed_as_secret, resembles_secret};
 
 /// A kind of text that is sealed where it is stored, and shown as it was given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

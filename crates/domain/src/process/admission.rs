@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::model::ids::{NodeId, PlanId};
-use crate::model::node::PlanKind;
+use crate::plan::PlanKind;
 
 /// How many plans of a kind a conductor runs at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::model::firmware_values::CONFIRMATION_PERIOD;
+use crate::firmware::values::CONFIRMATION_PERIOD;
 use crate::model::ids::NodeId;
 
 /// Whether the node's moment is within `seconds`, which count from the Unix epoch.

@@ -142,9 +142,9 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::conductor::Registration;
     use crate::machine::{Command, CommandBody};
     use crate::model::Timestamp;
-    use crate::model::conductor::Registration;
     use crate::model::ids::CommandId;
 
     const LEASE: Duration = Duration::from_secs(3);

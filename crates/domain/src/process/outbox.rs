@@ -189,8 +189,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::conductor::{Conductor, Registration};
     use crate::machine::{Event, EventRecord};
-    use crate::model::conductor::{Conductor, Registration};
     use crate::model::ids::{ClusterId, CommandId, Incarnation, NodeId};
     use crate::model::{EventHash, Revision, Timestamp};
 

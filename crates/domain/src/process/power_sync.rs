@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::bmc::PowerState;
+use crate::bmc::rules::{is_power_change, needs_power_sync};
 use crate::machine::State;
-use crate::machine::rules::power::{is_power_change, needs_power_sync};
 use crate::model::ids::{ConductorId, NodeId};
-use crate::model::node::{Node, PowerState};
+use crate::node::Node;
 
 /// A conductor's polling schedule. Each round polls every monitored node once. Nodes with an
 /// unresponsive BMC get exponential backoff: they are skipped for one round, then three, then

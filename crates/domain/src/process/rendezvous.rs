@@ -1,7 +1,7 @@
 //! Rendezvous hashing: clients agree without coordination on which server to try first for a key,
 //! and adding or removing a server moves no keys between the others.
 
-use crate::machine::ring::hash;
+use crate::conductor::ring::hash;
 
 /// The indexes of `servers` in order of preference for `key`. Clients with the same server names,
 /// in any order, get the same ranking.

@@ -8,7 +8,8 @@
 use std::collections::VecDeque;
 
 use crate::model::ids::PlanId;
-use crate::model::node::{Node, PlanKind};
+use crate::node::Node;
+use crate::plan::PlanKind;
 
 /// The number of results kept for retries. A conductor retries only its current task; the others
 /// are a margin.

@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::bmc::PowerTarget;
 use crate::machine::State;
 use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
-use crate::model::node::{Node, PowerTarget, Step, StepStatus};
-use crate::model::site::settings::RESERVED_SLOTS;
+use crate::node::Node;
+use crate::plan::queries::{Effect, effect};
+use crate::plan::{Step, StepStatus};
 use crate::process::admission::{AdmissionQueue, ConcurrencyLimits, QueuePosition, SlotRequest};
-use crate::queries::effects::{Effect, effect};
+use crate::site::settings::RESERVED_SLOTS;
 
 /// Identifies a run of work. Two runs of the same effect have different ids.
 pub type RunId = u64;

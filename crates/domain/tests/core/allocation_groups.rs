@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bessemer_domain::model::allocation::{AllocationOutcome, AllocationSpec, GroupRequest};
+use bessemer_domain::allocation::{AllocationOutcome, AllocationSpec, GroupRequest};
+use bessemer_domain::identity::MachineHealth;
 use bessemer_domain::model::ids::{AllocationId, ConductorId, NodeId, NodeName};
-use bessemer_domain::model::node::{FieldChange, MachineHealth, NodeSpec};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::rollout::RolloutVerb;
-use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::node::{FieldChange, NodeSpec};
+use bessemer_domain::order::Action;
+use bessemer_domain::rollout::RolloutVerb;
+use bessemer_domain::site::SiteCommand;
 use bessemer_domain::{Command, CommandBody, Timestamp};
 use proptest::prelude::*;
 use serde_json::json;

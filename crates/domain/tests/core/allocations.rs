@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::model::allocation::{AllocationOutcome, AllocationSpec};
+use bessemer_domain::allocation::{AllocationOutcome, AllocationSpec};
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
-use bessemer_domain::model::node::{FieldChange, JsonMap, NodeSpec, ProvisionState};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::{FieldChange, NodeSpec, ProvisionState};
+use bessemer_domain::order::Action;
 use bessemer_domain::{CommandBody, ErrorKind, State};
 use proptest::prelude::*;
 use uuid::Uuid;

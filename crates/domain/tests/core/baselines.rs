@@ -1,12 +1,14 @@
 //! Baselines: the recorded firmware values, and each node's drift.
 
-use bessemer_domain::model::baseline::{Baseline, Drift};
+use bessemer_domain::firmware::baseline::{Baseline, Drift};
+use bessemer_domain::firmware::queries::{by_model, unusable_baselines};
+use bessemer_domain::firmware::{Firmware, FirmwareComponent};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, TemplateId};
-use bessemer_domain::model::node::{FieldChange, Firmware, FirmwareComponent, RequestedStep};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::model::template::TemplateSpec;
-use bessemer_domain::queries::firmware::{by_model, unusable_baselines};
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::RequestedStep;
+use bessemer_domain::plan::template::TemplateSpec;
+use bessemer_domain::site::SiteCommand;
 use bessemer_domain::{CommandBody, Event, State};
 use serde_json::{Value, json};
 use uuid::Uuid;

@@ -1,11 +1,14 @@
 //! The recorded facts about a BMC, and the mode of each boot.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::BootMode::{Bios, Uefi};
-use bessemer_domain::model::node::{BootChangeCause, FieldChange, MachineFact, SeenBoot, Step};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::queries::boot_mode::{Purpose, choose};
+use bessemer_domain::boot::BootMode::{Bios, Uefi};
+use bessemer_domain::boot::SeenBoot;
+use bessemer_domain::boot::queries::boot_mode::{Purpose, choose};
+use bessemer_domain::identity::{BootChangeCause, MachineFact};
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::Step;
 
 use crate::node_record::observe;
 use crate::world::{World, node_id};

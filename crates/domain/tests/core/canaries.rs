@@ -2,13 +2,13 @@
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::{ConductorId, NodeId};
-use bessemer_domain::model::node::{ProvisionState, Step, StepReport};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::rollout::{RolloutSpec, RolloutVerb, Standing};
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::{Step, StepReport};
+use bessemer_domain::rollout::{RolloutSpec, RolloutVerb, RolloutWork, Standing};
 
 use crate::rollouts::{create, fleet, id, spec, steer, succeed};
 use crate::world::{World, deployment};
-use bessemer_domain::model::rollout::RolloutWork;
 
 fn rebuilding(canary: u32) -> (World, Vec<NodeId>) {
     let (mut world, nodes) = fleet(3);

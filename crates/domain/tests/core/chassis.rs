@@ -1,9 +1,9 @@
 //! Chassis, and the nodes in them.
 
-use bessemer_domain::model::chassis::ChassisSpec;
 use bessemer_domain::model::ids::ChassisId;
-use bessemer_domain::model::node::FieldChange;
-use bessemer_domain::model::resource::Edit;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::resource::Edit;
+use bessemer_domain::resource::chassis::ChassisSpec;
 use bessemer_domain::{CommandBody, ErrorKind};
 use uuid::Uuid;
 

@@ -1,8 +1,8 @@
 //! The checkpoints of running steps.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::{Step, StepReport};
-use bessemer_domain::model::progress::Checkpoint;
+use bessemer_domain::plan::progress::Checkpoint;
+use bessemer_domain::plan::{Step, StepReport};
 
 use crate::world::{Outcome, World, deployment, node_id};
 

@@ -1,8 +1,8 @@
 //! How a node moves between conductors: release, takeover and a new claim.
 
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
-use bessemer_domain::model::node::{Step, StepReport, StepStatus};
-use bessemer_domain::queries::effects::{Effect, waiting_on};
+use bessemer_domain::plan::queries::{Effect, waiting_on};
+use bessemer_domain::plan::{Step, StepReport, StepStatus};
 use bessemer_domain::{CommandBody, ErrorKind};
 use uuid::Uuid;
 

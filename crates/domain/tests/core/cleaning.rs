@@ -1,13 +1,13 @@
 //! The site's erase priorities, and the order of clean steps.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::cleaning::CleaningPolicy;
-use bessemer_domain::model::node::{FieldChange, PlanKind, ProvisionState, Step};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::queries::warnings;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::queries::warnings;
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::cleaning::CleaningPolicy;
+use bessemer_domain::plan::{PlanKind, Step};
 
 use crate::world::{World, deployment};
-use bessemer_domain::model::order::Order;
 
 /// The erase steps of the cleaning after an undeploy.
 fn erase_steps(devices: Option<u32>, metadata: Option<u32>, node_erases: bool) -> Vec<String> {

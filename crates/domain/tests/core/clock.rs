@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::model::node::{Step, StepStatus};
-use bessemer_domain::queries::effects::begun;
+use bessemer_domain::plan::queries::begun;
+use bessemer_domain::plan::{Step, StepStatus};
 use bessemer_domain::{Command, CommandBody, Timestamp};
 use uuid::Uuid;
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 use bessemer_domain::migrate::Reader;
 use bessemer_domain::migrate::log::{self, Converted, LOST_SPAN_MAX, Matcher, MissingEvents};
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::model::node::{FieldChange, ProvisionState, Step};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::Step;
 use bessemer_domain::{Command, CommandBody, Event, FeatureLevel, Timestamp};
 use uuid::Uuid;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::{Step, StepReport};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::queries::effects::begun;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::plan::queries::begun;
+use bessemer_domain::plan::{Step, StepReport};
 
 use crate::node_record::observe;
 use crate::world::{World, deployment};

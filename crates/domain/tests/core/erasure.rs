@@ -1,9 +1,10 @@
 //! Erase reports, step notes and cleaning runbooks.
 
-use bessemer_domain::model::erasure::{Erasure, Level, Medium, Outcome};
-use bessemer_domain::model::node::{FieldChange, Step};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
+use bessemer_domain::disk::erasure::{Erasure, Level, Medium, Outcome};
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::Step;
 use bessemer_domain::{CommandBody, State};
 use serde_json::json;
 

@@ -1,11 +1,13 @@
 //! Deployments that need feature level 5.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::{
+use bessemer_domain::deployment::{
     BootcOptions, ConfigDrive, ConfigDriveFile, DeploymentSpec, ImageDownloadSource, ImageInput,
-    ImageSpec, JsonMap, RequestedStep, RootFilesystem, Step,
+    ImageSpec, RootFilesystem,
 };
-use bessemer_domain::model::order::Action;
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::{RequestedStep, Step};
 
 use crate::world::{Outcome, World, bootc, custom_agent, deployment, node_id, ramdisk, requested};
 
@@ -77,7 +79,7 @@ fn extend_plan_inserts_steps_by_priority_once() {
 /// The frozen scenario with these deployments and the site's erase priorities.
 pub(crate) fn scenario() -> World {
     let mut world = World::available();
-    let policy = bessemer_domain::model::cleaning::CleaningPolicy {
+    let policy = bessemer_domain::plan::cleaning::CleaningPolicy {
         erase_devices_priority: Some(20),
         erase_devices_metadata_priority: Some(10),
     };
@@ -97,7 +99,8 @@ pub(crate) fn scenario() -> World {
 
 /// A deployment that completes when the deployed system reports its boot.
 pub(crate) fn reported_boot() -> World {
-    use bessemer_domain::model::node::{DeploymentSpec, Step, StepReport, StepResult};
+    use bessemer_domain::deployment::DeploymentSpec;
+    use bessemer_domain::plan::{Step, StepReport, StepResult};
 
     let mut world = World::available();
     let spec = DeploymentSpec { boot_timeout_seconds: Some(600), ..crate::world::deployment() };
@@ -126,7 +129,9 @@ fn only_the_first_report_after_the_boot_counts() {
 
 #[test]
 fn system_that_does_not_report_stays_on() {
-    use bessemer_domain::model::node::{DeploymentSpec, ProvisionState, Step};
+    use bessemer_domain::deployment::DeploymentSpec;
+    use bessemer_domain::node::ProvisionState;
+    use bessemer_domain::plan::Step;
 
     for (step, is_powered_off) in [(Step::WaitForBoot(600), false), (Step::BootInstance, true)] {
         let mut world = World::available();

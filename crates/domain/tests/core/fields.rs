@@ -1,13 +1,13 @@
 //! Node fields that forbid verbs, or that can change only in some states.
 
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{FieldChange, NodeSpec, ProvisionState, Step, Trait};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::{FieldChange, NodeSpec, ProvisionState, Trait};
+use bessemer_domain::order::{Action, DeployOrder};
+use bessemer_domain::plan::Step;
 use bessemer_domain::{CommandBody, ErrorKind, State};
 use uuid::Uuid;
 
 use crate::world::{Outcome, World, deployment, node_id};
-use bessemer_domain::model::order::DeployOrder;
 
 fn update(world: &mut World, changes: Vec<FieldChange>) -> Outcome {
     world.send(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes })

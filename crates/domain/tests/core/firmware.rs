@@ -1,16 +1,15 @@
 //! Firmware: steps that the BMC performs, the results that are recorded, and one-time boot devices.
 
-use bessemer_domain::model::node::{
-    BootOnce, FieldChange, PowerState, PowerTarget, ProvisionState, RequestedStep, Step, StepReport,
-};
-use bessemer_domain::model::observation::{Observation, updated_note};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::queries::effects::{Effect, waiting_on};
+use bessemer_domain::bmc::{BootOnce, PowerState, PowerTarget};
+use bessemer_domain::node::observation::{Observation, updated_note};
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::queries::{Effect, waiting_on};
+use bessemer_domain::plan::{RequestedStep, Step, StepReport};
 use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
 
 use crate::world::{Outcome, World, firmware, node_id, requested};
-use bessemer_domain::model::order::Order;
 
 fn factory_reset() -> Step {
     Step::asked_for(requested("bios.factory_reset", 50))

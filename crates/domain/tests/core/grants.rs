@@ -1,18 +1,18 @@
 //! The deploy interfaces, steps and sources that a project may use.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::{DeploymentSpec, FieldChange, RequestedStep, Step};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::model::site::settings::definition;
-use bessemer_domain::model::template::TemplateKind;
-use bessemer_domain::queries::access::check_change;
+use bessemer_domain::deployment::DeploymentSpec;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::template::TemplateKind;
+use bessemer_domain::plan::{RequestedStep, Step};
+use bessemer_domain::site::SiteCommand;
+use bessemer_domain::site::settings::definition;
+use bessemer_domain::tenant::queries::check_change;
 use serde_json::json;
 
 use crate::templates::{create, spec};
 use crate::world::{Outcome, World, anaconda, bootc, deployment, ramdisk, requested};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
 
 fn grant(world: &mut World, key: &str, value: &str) -> Outcome {
     let values = [(format!("projects.{key}"), Some(value.to_owned()))].into();
@@ -163,9 +163,7 @@ fn sources_keep_their_project_until_an_operator_names_others() {
         world.settle();
         world
             .verb(Action::Rebuild(
-                spec.map_or_else(bessemer_domain::model::order::DeployOrder::repeat, |it| {
-                    (*it).into()
-                }),
+                spec.map_or_else(bessemer_domain::order::DeployOrder::repeat, |it| (*it).into()),
             ))
             .unwrap();
         assert_eq!(world.state.project_of_sources(world.node()), expected);

@@ -1,22 +1,18 @@
 //! Changes of lessee, and allocations by a project.
 
-use bessemer_domain::machine::rules::tenancy::Inherited;
-use bessemer_domain::model::allocation::AllocationSpec;
+use bessemer_domain::allocation::AllocationSpec;
+use bessemer_domain::deployment::{ConfigDrive, DeployInterface, DeploymentSpec};
 use bessemer_domain::model::ids::AllocationId;
-use bessemer_domain::model::node::{
-    ConfigDrive, DeployInterface, DeploymentSpec, FieldChange, Step, StepReport,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::Part;
-use bessemer_domain::queries::access::View;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::{Action, DeployOrder, Order, Part};
+use bessemer_domain::plan::{Step, StepReport};
+use bessemer_domain::tenant::queries::View;
+use bessemer_domain::tenant::rules::Inherited;
 use bessemer_domain::{CommandBody, Subject};
 use uuid::Uuid;
 
 use crate::standby::deploy;
-use crate::world::with;
-use crate::world::{World, deployment};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
+use crate::world::{World, deployment, with};
 
 fn lease(world: &mut World, project: &str) {
     world.update(FieldChange::Lessee(project.to_owned())).unwrap();

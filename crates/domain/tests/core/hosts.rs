@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::site::{Reboot, SiteCommand};
+use bessemer_domain::site::{Reboot, SiteCommand};
 
 use crate::world::{Outcome, World};
 

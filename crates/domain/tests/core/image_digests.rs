@@ -1,13 +1,14 @@
 //! Images whose raw digest is computed after their deployment has started.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::deployment::ResolvedImage;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{ProvisionState, ResolvedImage, Step, StepReport, StepResult};
-use bessemer_domain::model::rollout::RolloutSpec;
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::plan::{Step, StepReport, StepResult};
+use bessemer_domain::rollout::{RolloutSpec, RolloutWork};
 
 use crate::rollouts;
 use crate::world::{World, deployment, resolved};
-use bessemer_domain::model::rollout::RolloutWork;
 
 fn pending(id: &str) -> ResolvedImage {
     ResolvedImage { id: id.repeat(32), raw_hash_value: String::new(), ..resolved(1 << 30) }

@@ -1,15 +1,14 @@
 //! Inspection rules and hooks: the findings they derive from an inventory, and how those are
 //! applied to the node.
 
+use bessemer_domain::inspection::{
+    Action, ActionOperation, Condition, Hook, InspectionRuleSpec, Inventory, Multiple,
+    NetworkInterface, Operator, findings,
+};
 use bessemer_domain::model::ids::{NodeName, PortId};
-use bessemer_domain::model::inspection::{
-    Action, ActionOperation, Condition, Hook, InspectionRuleSpec, Multiple, Operator, findings,
-};
-use bessemer_domain::model::node::{
-    FieldChange, Inspected, Inventory, NetworkInterface, ProvisionState, Step, StepReport,
-    StepResult,
-};
-use bessemer_domain::model::order::Action as NodeAction;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::Action as NodeAction;
+use bessemer_domain::plan::{Inspected, Step, StepReport, StepResult};
 use bessemer_domain::{Event, Invalid};
 use serde_json::{Value, json};
 use uuid::Uuid;

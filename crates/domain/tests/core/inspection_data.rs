@@ -1,8 +1,8 @@
 //! Inspection rules that are written as Kayobe's are.
 
-use bessemer_domain::model::inspection::{InspectionRuleSpec, findings_with};
-use bessemer_domain::model::node::{FieldChange, NetworkInterface};
-use bessemer_domain::queries::inspection::plugin_data;
+use bessemer_domain::inspection::queries::plugin_data;
+use bessemer_domain::inspection::{InspectionRuleSpec, NetworkInterface, findings_with};
+use bessemer_domain::node::FieldChange;
 use serde_json::json;
 
 use crate::world::{World, inventory};

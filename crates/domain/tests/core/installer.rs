@@ -1,8 +1,10 @@
 //! Installers: which reports are accepted, how duplicates are handled, and which disks an installer
 //! may use.
 
-use bessemer_domain::model::node::{InstallerStatus, ProvisionState, Step, StepReport};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::deployment::InstallerStatus;
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::{Step, StepReport};
 use bessemer_domain::{CommandBody, ErrorKind};
 
 use crate::world::{Outcome, World, anaconda, ipmi_node_id};

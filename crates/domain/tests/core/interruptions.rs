@@ -3,17 +3,15 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, Fault, FieldChange, PowerState, PowerTarget, ProvisionState,
-    Step, StepReport, StepStatus,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::queries::effects::{Effect, waiting_on};
+use bessemer_domain::bmc::{PowerState, PowerTarget};
+use bessemer_domain::deployment::{DeployInterface, DeploymentSpec};
+use bessemer_domain::node::{Fault, FieldChange, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::queries::{Effect, waiting_on};
+use bessemer_domain::plan::{Step, StepReport, StepStatus};
 use bessemer_domain::{Command, CommandBody, Timestamp};
 
 use crate::world::{World, deployment, node_id};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
 
 fn maintenance(world: &mut World, reason: Option<&str>) {
     let reason = reason.map(str::to_owned);

@@ -1,7 +1,7 @@
 //! Inspection rules in Ironic's syntax.
 
-use bessemer_domain::model::inspection::{Findings, InspectionRuleSpec, findings};
-use bessemer_domain::model::node::{FieldChange, Inventory};
+use bessemer_domain::inspection::{Findings, InspectionRuleSpec, Inventory, findings};
+use bessemer_domain::node::FieldChange;
 use serde_json::{Value, json};
 
 use crate::world::{World, inventory};

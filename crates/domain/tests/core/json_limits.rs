@@ -1,7 +1,7 @@
 //! Size and nesting limits apply to the result of a change.
 
 use bessemer_domain::model::json_limits::{DEPTH_MAX, STORED_BYTES_MAX};
-use bessemer_domain::model::node::FieldChange;
+use bessemer_domain::node::FieldChange;
 use serde_json::{Value, json};
 
 use crate::world::World;

@@ -1,23 +1,22 @@
 //! The start of a deployed system by kexec.
 
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::boot::kexec::KexecPhase::{self, Abandoned, Loaded, Requested, Started};
+use bessemer_domain::boot::queries::kexec::{self, FirmwareBoot, Start};
+use bessemer_domain::deployment::{ConfigDrive, DeploymentSpec};
+use bessemer_domain::identity::MachineFact;
 use bessemer_domain::model::ids::{CommandId, ConductorId};
-use bessemer_domain::model::kexec::KexecPhase::{self, Abandoned, Loaded, Requested, Started};
-use bessemer_domain::model::node::{
-    BootMode, ConfigDrive, DeploymentSpec, FieldChange, MachineFact, PowerState, ProvisionState,
-    Step, StepReport, StepResult,
-};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::queries::kexec::{self, FirmwareBoot, Start};
-use bessemer_domain::queries::preview::{Preview, preview};
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::queries::preview::{Preview, preview};
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::{Step, StepReport, StepResult};
 use bessemer_domain::{Command, CommandBody, Timestamp};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::world::with;
-use crate::world::{Outcome, World, bootc, deployment, node_id, ramdisk, requested};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
+use crate::world::{Outcome, World, bootc, deployment, node_id, ramdisk, requested, with};
 
 fn with_drive(spec: DeploymentSpec) -> DeploymentSpec {
     DeploymentSpec { config_drive: Some(ConfigDrive::default()), ..spec }
@@ -241,7 +240,7 @@ fn preview_names_the_reason_for_a_firmware_boot() {
 #[test]
 fn change_of_the_boot_mode_needs_the_firmware() {
     let mut world = loaded();
-    let cause = bessemer_domain::model::node::BootChangeCause::Deployment;
+    let cause = bessemer_domain::identity::BootChangeCause::Deployment;
     let facts = vec![MachineFact::BootMode(BootMode::Uefi, cause)];
     world.expect(CommandBody::RecordMachine {
         node: node_id(),

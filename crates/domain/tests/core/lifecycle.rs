@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use crate::world::{World, deployment, inventory, mirror, node_id, raw_over_http, resolved};
+use bessemer_domain::bmc::{PowerState, PowerTarget};
+use bessemer_domain::deployment::DeploymentSpec;
+use bessemer_domain::disk::RaidConfig;
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::model::node::{
-    DeploymentSpec, FieldChange, PowerState, PowerTarget, ProvisionState, RaidConfig, Step,
-    StepReport, StepResult,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
-use bessemer_domain::queries::effects::{Effect, waiting_on};
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::queries::{Effect, waiting_on};
+use bessemer_domain::plan::{Step, StepReport, StepResult};
 use bessemer_domain::{Command, CommandBody, ErrorKind, Event, State, Timestamp};
 use serde_json::json;
 use uuid::{Uuid, Variant};
+
+use crate::world::{World, deployment, inventory, mirror, node_id, raw_over_http, resolved};
 
 fn deploy(world: &mut World) {
     world.verb(Action::Deploy(deployment().into())).unwrap();
@@ -74,7 +74,7 @@ fn deploy_and_undeploy_return_to_available() {
 fn deploy_steps_follow_ironics_order() {
     let mut world = World::available();
     let mut spec = deployment();
-    spec.config_drive = Some(bessemer_domain::model::node::ConfigDrive {
+    spec.config_drive = Some(bessemer_domain::deployment::ConfigDrive {
         meta_data: Default::default(),
         network_data: None,
         user_data: None,
@@ -444,7 +444,7 @@ fn create_rejects_id_of_deleted_node() {
         .send(CommandBody::CreateNode {
             node: node_id(),
             name: None,
-            spec: Box::new(bessemer_domain::model::node::NodeSpec {
+            spec: Box::new(bessemer_domain::node::NodeSpec {
                 driver: "fake".to_owned(),
                 ..Default::default()
             }),

@@ -1,9 +1,10 @@
 //! Matching a machine to its node.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::identity::queries::{Evidence, Lookup, find};
+use bessemer_domain::identity::{MachineFact, SystemIdentity};
 use bessemer_domain::model::ids::{NodeId, NodeName, PortId};
-use bessemer_domain::model::node::{MachineFact, NodeSpec, SystemIdentity};
-use bessemer_domain::queries::lookup::{Evidence, Lookup, find};
+use bessemer_domain::node::NodeSpec;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -132,8 +133,9 @@ fn node_keeps_its_first_conflict_until_it_is_updated() {
 
 #[test]
 fn token_in_the_iso_is_required_unless_the_agent_comes_from_elsewhere() {
-    use bessemer_domain::model::node::{BootInterface, FieldChange};
-    use bessemer_domain::model::order::Action;
+    use bessemer_domain::boot::BootInterface;
+    use bessemer_domain::node::FieldChange;
+    use bessemer_domain::order::Action;
 
     let mut world = World::new();
     world.register_for("c1", 1, &["fake", "redfish"]);

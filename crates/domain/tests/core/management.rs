@@ -1,15 +1,14 @@
 //! Indicator and virtual media requests, mixed with power requests and plans. Requests run in
 //! order, and no user inherits another user's virtual media.
 
-use bessemer_domain::model::node::{
+use bessemer_domain::bmc::{
     BootOnce, IndicatorState, ManagementChange, ManagementRequest, PowerTarget,
 };
-use bessemer_domain::model::order::Action;
-use bessemer_domain::queries::effects::{Effect, waiting_on};
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::queries::{Effect, waiting_on};
 use bessemer_domain::{CommandBody, ErrorKind, Event};
 
 use crate::world::{Outcome, World, deployment, ipmi_node_id, ramdisk};
-use bessemer_domain::model::order::Order;
 
 const URL: &str = "http://images/data.iso";
 

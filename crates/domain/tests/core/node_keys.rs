@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::Path;
 
-use bessemer_domain::model::node::{KEYS, Support};
 use bessemer_domain::model::secret::holds_secret;
+use bessemer_domain::node::{KEYS, Support};
 
 use crate::generated::assert_stored;
 
 const INTRODUCTION: &str = "\
 # Node keys
 
-<!-- Generated from crates/domain/src/model/node/keys.tsv by `BLESS=1 cargo test -p bessemer-domain node_keys`. -->
+<!-- Generated from crates/domain/src/node/keys.tsv by `BLESS=1 cargo test -p bessemer-domain node_keys`. -->
 
 The keys of `driver_info`, `instance_info` and `properties` that have a meaning in Bessemer or in Ironic.
 

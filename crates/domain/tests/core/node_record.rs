@@ -1,27 +1,24 @@
 //! An order is bound to its machine, disks and content.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::deployment::{ConfigDrive, DeploymentSpec};
+use bessemer_domain::disk::selection::selected;
+use bessemer_domain::identity::queries::{Evidence, Lookup};
+use bessemer_domain::identity::{self, MachineFact, SystemIdentity, differs};
+use bessemer_domain::inspection::{Disk, Inventory};
 use bessemer_domain::model::Topic;
-use bessemer_domain::model::disks::selected;
 use bessemer_domain::model::ids::{CommandId, ConductorId};
-use bessemer_domain::model::node::{
-    ConfigDrive, DeploymentSpec, Disk, FieldChange, Inventory, MachineFact, Plan, ProvisionState,
-    Step, StepReport, StepResult, SystemIdentity, differs,
-};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::Part;
-use bessemer_domain::queries::lookup::{self, Evidence, Lookup};
-use bessemer_domain::queries::readiness;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::queries::readiness;
+use bessemer_domain::order::{Action, DeployOrder, Order, Part};
+use bessemer_domain::plan::{Plan, Step, StepReport, StepResult};
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::previews::previewed_rebuild;
 use crate::standby::{bind, deploy, fail, provided};
-use crate::world::with;
-use crate::world::{Outcome, World, deployment, node_id};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
+use crate::world::{Outcome, World, deployment, node_id, with};
 
 pub(crate) fn observe(world: &mut World, observation: Observation) {
     world.expect(CommandBody::Observe {
@@ -131,7 +128,7 @@ fn identity_of_another_node_warns_and_is_neither_recorded_nor_accepted() {
         identity: board(2),
         addresses: Vec::new(),
     };
-    assert!(matches!(lookup::find(&world.state, &evidence), Lookup::Conflict { .. }));
+    assert!(matches!(identity::queries::find(&world.state, &evidence), Lookup::Conflict { .. }));
 }
 
 #[test]

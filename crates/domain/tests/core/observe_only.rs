@@ -1,21 +1,19 @@
 //! Nodes whose machines another system controls.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::rules::observe_only::KEY;
+use bessemer_domain::bmc::{BootOnce, ManagementChange, PowerState, PowerTarget};
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
-use bessemer_domain::model::node::{
-    BootOnce, FieldChange, ManagementChange, PowerState, PowerTarget, ProvisionState, Step,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::node::rules::observe_only::KEY;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::Step;
+use bessemer_domain::site::SiteCommand;
 use serde_json::Value;
 use uuid::Uuid;
 
 use crate::management::{attach, set_management};
 use crate::occupants::{release, restore};
 use crate::world::{Outcome, World, deployment, node_id};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
 
 fn key(value: impl Into<Value>) -> FieldChange {
     FieldChange::DriverInfoKey(KEY.to_owned(), Some(value.into()))

@@ -1,13 +1,12 @@
 //! Deferred orders after a change of lessee, and after a restore.
 
-use bessemer_domain::machine::rules::rollout;
+use bessemer_domain::identity::{MachineFact, MachineModel};
 use bessemer_domain::model::ids::{NodeId, RestorationId};
-use bessemer_domain::model::node::{
-    FieldChange, MachineFact, MachineModel, ProvisionState, Step, Verb,
-};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::rollout::{RolloutSpec, Stage};
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::node::{FieldChange, ProvisionState, Verb};
+use bessemer_domain::order::{Action, DeployOrder};
+use bessemer_domain::plan::Step;
+use bessemer_domain::rollout::{self, RolloutSpec, RolloutWork, Stage};
 use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
 use uuid::Uuid;
@@ -15,10 +14,7 @@ use uuid::Uuid;
 use crate::node_record::observe;
 use crate::rollouts::{create, fleet, id, spec, succeed};
 use crate::standby::{deploy, fail, provided};
-use crate::world::work;
-use crate::world::{World, deployment, ramdisk, resolved};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::rollout::RolloutWork;
+use crate::world::{World, deployment, ramdisk, resolved, work};
 
 /// A rollout of three nodes. The first is the canary.
 fn rolling() -> (World, Vec<NodeId>) {
@@ -35,7 +31,9 @@ fn rolling() -> (World, Vec<NodeId>) {
 }
 
 fn stages(world: &World) -> Vec<Stage> {
-    rollout::stages(&world.state, world.state.rollout(id(1)).unwrap()).map(|it| it.1).collect()
+    rollout::rules::stages(&world.state, world.state.rollout(id(1)).unwrap())
+        .map(|it| it.1)
+        .collect()
 }
 
 pub(crate) fn restore(world: &mut World) {

@@ -1,12 +1,15 @@
 //! The steps of a deployment, which depend only on the request.
 
-use bessemer_domain::model::ids::PlanId;
-use bessemer_domain::model::node::{
-    BootInterface, BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, DiskFormat,
-    FieldChange, ImageSpec, KernelAndRamdisk, Plan, PowerState, ProvisionState, RequestedStep,
-    Step, StepReport,
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::boot::BootInterface;
+use bessemer_domain::deployment::{
+    BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, DiskFormat, ImageSpec,
+    KernelAndRamdisk,
 };
-use bessemer_domain::model::order::Action;
+use bessemer_domain::model::ids::PlanId;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder};
+use bessemer_domain::plan::{Plan, RequestedStep, Step, StepReport};
 use bessemer_domain::{CommandBody, ErrorKind};
 use serde_json::json;
 use uuid::Uuid;
@@ -15,7 +18,6 @@ use crate::world::{
     World, anaconda, bootc, custom_agent, deployment, node_id, plugin_step, ramdisk, raw_over_http,
     requested,
 };
-use bessemer_domain::model::order::DeployOrder;
 
 fn plan(spec: &DeploymentSpec) -> Plan {
     Plan::deploy(PlanId::new(Uuid::from_u128(1)), spec)

@@ -1,10 +1,10 @@
 //! Port groups, and the ports in them.
 
 use bessemer_domain::model::ids::{NodeId, NodeName, PortId, PortgroupId};
-use bessemer_domain::model::node::NodeSpec;
-use bessemer_domain::model::port::{LinkKey, PortChange, PortSpec, check_link};
-use bessemer_domain::model::portgroup::PortgroupSpec;
-use bessemer_domain::model::resource::Edit;
+use bessemer_domain::network::port::{LinkKey, PortChange, PortSpec, check_link};
+use bessemer_domain::network::portgroup::PortgroupSpec;
+use bessemer_domain::node::NodeSpec;
+use bessemer_domain::resource::Edit;
 use bessemer_domain::{CommandBody, ErrorKind, State, Subject};
 use serde_json::json;
 use uuid::Uuid;

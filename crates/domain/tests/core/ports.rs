@@ -1,7 +1,7 @@
 //! Port updates.
 
 use bessemer_domain::model::ids::PortId;
-use bessemer_domain::model::port::{LinkKey, MacAddress, PortChange, PortSpec};
+use bessemer_domain::network::port::{LinkKey, MacAddress, PortChange, PortSpec};
 use bessemer_domain::{CommandBody, ErrorKind, State};
 use serde_json::json;
 use uuid::Uuid;

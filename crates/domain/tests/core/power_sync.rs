@@ -1,16 +1,17 @@
 //! Power sync: the effects of a conductor polling the power state of its nodes.
 
-use bessemer_domain::machine::rules::power::needs_power_sync;
+use bessemer_domain::bmc::rules::needs_power_sync;
+use bessemer_domain::bmc::{PowerState, PowerTarget};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName};
-use bessemer_domain::model::node::{Fault, NodeSpec, PowerState, PowerTarget, Step};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::{Fault, NodeSpec};
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::Step;
+use bessemer_domain::plan::queries::Effect;
 use bessemer_domain::process::power_sync::PowerSyncSchedule;
-use bessemer_domain::queries::effects::Effect;
 use bessemer_domain::{CommandBody, ErrorKind};
 use uuid::Uuid;
 
 use crate::world::{Outcome, World, deployment, node_id};
-use bessemer_domain::model::order::Order;
 
 fn conductor() -> ConductorId {
     ConductorId::try_new("c1").unwrap()

@@ -1,13 +1,13 @@
 //! Orders that follow a preview: digests at feature level 6, and typed values from level 7.
 
-use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
-use bessemer_domain::queries::preview::{bind, preview};
+use bessemer_domain::deployment::DeploymentSpec;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::queries::preview::{bind, preview};
 use bessemer_domain::{Command, CommandBody, ErrorKind, Event};
 use serde_json::json;
 
 use crate::node_record::{accept, active, board, boot_with, rebuild};
-use crate::world::only_if;
-use crate::world::{World, deployment, node_id};
+use crate::world::{World, deployment, node_id, only_if};
 
 const PARTS: [&str; 3] = ["machine", "occupant", "disks"];
 

@@ -1,11 +1,11 @@
 //! One command that checks, cleans and deploys.
 
-use bessemer_domain::model::node::{Fault, FieldChange, ProvisionState, Step, StepReport};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::{Fault, FieldChange, ProvisionState};
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::{Step, StepReport};
 use bessemer_domain::{CommandBody, Event};
 
 use crate::world::{Outcome, World, deployment, node_id};
-use bessemer_domain::model::order::Order;
 
 fn manageable() -> World {
     let mut world = World::new();

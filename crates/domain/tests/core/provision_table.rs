@@ -4,7 +4,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use bessemer_domain::model::node::{ProvisionState, TRANSITIONS, Trigger, Verb};
+use bessemer_domain::node::{ProvisionState, TRANSITIONS, Trigger, Verb};
 
 use crate::generated::assert_stored;
 
@@ -54,7 +54,7 @@ fn page() -> String {
         let rows = TRANSITIONS.iter().filter(|row| row.from == *state);
         let (verbs, outcomes): (Vec<_>, Vec<_>) =
             rows.partition(|row| matches!(row.trigger, Trigger::Verb(_)));
-        let list = |rows: Vec<&bessemer_domain::model::node::Transition>| {
+        let list = |rows: Vec<&bessemer_domain::node::Transition>| {
             let moves: Vec<_> =
                 rows.iter().map(|row| format!("{} → `{}`", row.trigger, row.to)).collect();
             moves.join(", ")

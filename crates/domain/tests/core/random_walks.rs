@@ -1,16 +1,16 @@
 //! Random command sequences: in any order, the node's invariants hold and the history replays to
 //! the same state.
 
-use crate::world::{World, custom_agent, deployment, node_id, plugin_step, ramdisk, requested};
+use bessemer_domain::bmc::{PowerState, PowerTarget};
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
-use bessemer_domain::model::node::{PowerState, PowerTarget, Step, StepReport, StepStatus};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
-use bessemer_domain::queries::effects::waiting_on;
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::queries::waiting_on;
+use bessemer_domain::plan::{Step, StepReport, StepStatus};
 use bessemer_domain::{CommandBody, State};
 use proptest::prelude::*;
 use uuid::Uuid;
+
+use crate::world::{World, custom_agent, deployment, node_id, plugin_step, ramdisk, requested};
 
 #[derive(Debug, Clone)]
 enum Move {
@@ -69,7 +69,7 @@ fn apply_move(world: &mut World, one: &Move) {
     let step_under_claim = alive
         && matches!(
             world.effect_of("c1", 1),
-            Some(bessemer_domain::queries::effects::Effect::RunStep { .. })
+            Some(bessemer_domain::plan::queries::Effect::RunStep { .. })
         );
     match one {
         Move::Verb(number) => drop(world.verb(verb(*number))),

@@ -1,10 +1,13 @@
 //! Problems that are found before a machine is touched.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::deployment::{DeployInterface, DeploymentSpec};
 use bessemer_domain::model::ids::PortId;
-use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, FieldChange};
-use bessemer_domain::model::port::PortSpec;
-use bessemer_domain::queries::readiness::{Ramdisks, check_agent, check_deployment, check_disks};
+use bessemer_domain::network::port::PortSpec;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::queries::readiness::{
+    Ramdisks, check_agent, check_deployment, check_disks,
+};
 use serde_json::json;
 use uuid::Uuid;
 

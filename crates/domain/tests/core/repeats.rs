@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bessemer_domain::machine::outcome::{OUTCOMES_MAX, RETENTION};
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::model::node::FieldChange;
+use bessemer_domain::node::FieldChange;
 use bessemer_domain::{Command, CommandBody, ErrorKind, State, Timestamp};
 use uuid::Uuid;
 

@@ -1,11 +1,11 @@
 //! Operations on a deployed machine (rescue and service), and holds in the middle of plans.
 
-use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, Fault, FieldChange, PowerState, ProvisionState, RequestedStep,
-    Step, StepReport, Verb,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::queries::effects::{Effect, waiting_on};
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::deployment::{DeployInterface, DeploymentSpec};
+use bessemer_domain::node::{Fault, FieldChange, ProvisionState, Verb};
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::queries::{Effect, waiting_on};
+use bessemer_domain::plan::{RequestedStep, Step, StepReport};
 use bessemer_domain::{CommandBody, ErrorKind, Event};
 use serde_json::json;
 

@@ -1,12 +1,12 @@
 //! Rollouts with a limit for each value of a key, and with turns that wait for their release.
 
-use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::FieldChange;
-use bessemer_domain::model::rollout::{
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::rollout::queries::waiting_on;
+use bessemer_domain::rollout::rules::stages;
+use bessemer_domain::rollout::{
     KeyLimit, RolloutOptions, RolloutSpec, RolloutVerb, Stage, Standing,
 };
-use bessemer_domain::queries::rollout::waiting_on;
 use bessemer_domain::{CommandBody, Event, State};
 use serde_json::{Value, json};
 

@@ -2,27 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::machine::rules::rollout::stages;
+use bessemer_domain::deployment::{DeployInterface, DeploymentSpec};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName, RolloutId};
-use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, FieldChange, NodeSpec, ProvisionState, Step, StepReport,
+use bessemer_domain::node::{FieldChange, NodeSpec, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder};
+use bessemer_domain::plan::{Step, StepReport};
+use bessemer_domain::rollout::queries::{due_checks, waiting_on};
+use bessemer_domain::rollout::rules::stages;
+use bessemer_domain::rollout::{
+    self, HealthCheck, HealthCheckKind, Limits, Rollout, RolloutOptions, RolloutSpec, RolloutVerb,
+    RolloutWork, Stage, Standing,
 };
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::rollout::{
-    HealthCheck, HealthCheckKind, Limits, Rollout, RolloutSpec, RolloutVerb, Stage, Standing,
-};
-use bessemer_domain::queries::rollout::waiting_on;
-use bessemer_domain::queries::rollout::{self, due_checks};
 use bessemer_domain::{CommandBody, ErrorKind, Event, State, Subject};
 use proptest::prelude::*;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::world::with;
-use crate::world::{Outcome, World, deployment};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::rollout::RolloutOptions;
-use bessemer_domain::model::rollout::RolloutWork;
+use crate::world::{Outcome, World, deployment, with};
 
 /// Creates `count` available nodes, named `m0`, `m1` and so on.
 pub(crate) fn fleet(count: usize) -> (World, Vec<NodeId>) {
@@ -487,7 +483,7 @@ fn check(world: &World) {
         Standing::Completed => assert_eq!((in_flight, rollout.pending()), (0, 0)),
         Standing::Paused | Standing::Stopped(_) | Standing::Aborted => {}
     }
-    let waits = rollout::waiting_on(&world.state, rollout);
+    let waits = rollout::queries::waiting_on(&world.state, rollout);
     let is_over = rollout.standing.is_final() && in_flight == 0;
     assert_eq!(waits.is_none(), is_over, "must wait unless finished: {rollout:?}");
 }
@@ -524,7 +520,7 @@ proptest! {
 
 #[test]
 fn kexec_is_for_the_nodes_after_the_canary() {
-    use bessemer_domain::model::kexec::KexecPhase;
+    use bessemer_domain::boot::kexec::KexecPhase;
 
     let (mut world, nodes) = fleet(2);
     let spec = Box::new(spec(1, 1, 0));

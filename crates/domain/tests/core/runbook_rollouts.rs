@@ -1,26 +1,24 @@
 //! Rollouts of runbooks: the order that each node gets, its result, and the canaries.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::bmc::{PowerState, PowerTarget};
+use bessemer_domain::identity::{MachineFact, MachineModel};
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{
-    FieldChange, MachineFact, MachineModel, PlanKind, PowerState, PowerTarget, ProvisionState,
-    StepReport, StepResult,
+use bessemer_domain::node::observation::{NOT_VERIFIED, Observation};
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::progress::Checkpoint;
+use bessemer_domain::plan::{PlanKind, StepReport, StepResult};
+use bessemer_domain::rollout::queries::{restarts, unread};
+use bessemer_domain::rollout::{
+    HealthCheckKind, RolloutOptions, RolloutSpec, RolloutVerb, RolloutWork, Standing,
 };
-use bessemer_domain::model::observation::{NOT_VERIFIED, Observation};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::progress::Checkpoint;
-use bessemer_domain::model::rollout::{
-    HealthCheckKind, RolloutOptions, RolloutSpec, RolloutVerb, Standing,
-};
-use bessemer_domain::queries::rollout::{restarts, unread};
 use serde_json::{Value, json};
 
 use crate::baselines::{give_trait, reading, runbook, setting, sync, update};
 use crate::rollout_schedules::{self, per_rack, picture, release, skip, standing};
 use crate::rollouts::{checked, fail, fleet, id, spec, steer};
 use crate::world::{Outcome, World, requested};
-use bessemer_domain::model::order::Order;
-use bessemer_domain::model::rollout::RolloutWork;
 
 const NAME: &str = "CUSTOM_BASELINE";
 

@@ -4,26 +4,29 @@
 use std::collections::BTreeSet;
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::allocation::AllocationSpec;
+use bessemer_domain::bmc::{BootOnce, ManagementChange, PowerState, PowerTarget};
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::deployment::{ConfigDrive, DeployInterface, DeploymentSpec, InstallerStatus};
+use bessemer_domain::disk::RaidConfig;
+use bessemer_domain::firmware::FirmwareStep;
+use bessemer_domain::identity::{BootChangeCause, MachineFact, SystemIdentity};
+use bessemer_domain::inspection::InspectionRuleSpec;
 use bessemer_domain::machine::outcome::RETENTION;
-use bessemer_domain::model::allocation::AllocationSpec;
-use bessemer_domain::model::chassis::ChassisSpec;
 use bessemer_domain::model::ids::{
     AllocationId, ChassisId, ConductorId, Incarnation, InspectionRuleId, NodeName, PortId,
     TemplateId,
 };
-use bessemer_domain::model::inspection::InspectionRuleSpec;
-use bessemer_domain::model::node::{
-    BootChangeCause, BootMode, BootOnce, ConfigDrive, DeployInterface, DeploymentSpec, FieldChange,
-    FirmwareStep, Inspected, InstallerStatus, MachineFact, ManagementChange, PowerState,
-    PowerTarget, RaidConfig, RequestedStep, Step, StepReport, StepResult, SystemIdentity,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::port::{PortChange, PortSpec};
-use bessemer_domain::model::portgroup::PortgroupSpec;
-use bessemer_domain::model::resource::Edit;
-use bessemer_domain::model::rollout::{HealthCheckKind, RolloutSpec, RolloutVerb};
-use bessemer_domain::model::template::{TemplateKind, TemplateSpec};
-use bessemer_domain::model::volume::VolumeConnectorSpec;
+use bessemer_domain::network::port::{PortChange, PortSpec};
+use bessemer_domain::network::portgroup::PortgroupSpec;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::template::{TemplateKind, TemplateSpec};
+use bessemer_domain::plan::{Inspected, RequestedStep, Step, StepReport, StepResult};
+use bessemer_domain::resource::Edit;
+use bessemer_domain::resource::chassis::ChassisSpec;
+use bessemer_domain::resource::volume::VolumeConnectorSpec;
+use bessemer_domain::rollout::{HealthCheckKind, RolloutOptions, RolloutSpec, RolloutVerb};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -37,9 +40,6 @@ use crate::world::{
     World, anaconda, bootc, custom_agent, deployment, firmware, inventory, ipmi_node_id, node_id,
     ramdisk, raw_over_http, requested,
 };
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
-use bessemer_domain::model::rollout::RolloutOptions;
 
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
@@ -660,7 +660,7 @@ fn recorded_machine() -> World {
 
 /// A model, a change of health, and controller RAID.
 fn reported_by_bmc() -> World {
-    use bessemer_domain::model::node::{MachineHealth, MachineModel};
+    use bessemer_domain::identity::{MachineHealth, MachineModel};
 
     let mut world = World::available();
     let model = MachineModel {

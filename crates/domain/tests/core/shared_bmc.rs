@@ -1,9 +1,10 @@
 //! Two nodes that refer to the same system of the same BMC.
 
-use bessemer_domain::machine::rules::identity::check_bmc;
+use bessemer_domain::identity::rules::check_bmc;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{NodeSpec, Step};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::NodeSpec;
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::Step;
 use bessemer_domain::{CommandBody, State};
 use uuid::Uuid;
 

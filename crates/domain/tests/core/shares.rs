@@ -1,13 +1,13 @@
 //! A share that is updated by deltas equals the share computed from the whole state, and yields the
 //! same effects.
 
+use bessemer_domain::conductor::queries::{Follower, deltas};
 use bessemer_domain::machine::Change;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
-use bessemer_domain::model::node::{FieldChange, NodeSpec};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::port::PortChange;
-use bessemer_domain::queries::effects::effect;
-use bessemer_domain::queries::share::{Follower, deltas};
+use bessemer_domain::network::port::PortChange;
+use bessemer_domain::node::{FieldChange, NodeSpec};
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::queries::effect;
 use bessemer_domain::{CommandBody, EventRecord, SealedEvent, State, Subject};
 use uuid::Uuid;
 
@@ -63,7 +63,7 @@ fn check(whole: &State, share: &State, follower: &Follower) {
     };
     assert_eq!(
         stored(share),
-        stored(&bessemer_domain::queries::share::share(whole, follower)),
+        stored(&bessemer_domain::conductor::queries::share(whole, follower)),
         "{follower:?} at {:?}",
         whole.tip()
     );

@@ -2,12 +2,10 @@
 
 use std::net::IpAddr;
 
-use bessemer_domain::model::conductor::PublishTarget;
+use bessemer_domain::conductor::PublishTarget;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
-use bessemer_domain::model::site::settings::{self, ERASE_PRIORITY};
-use bessemer_domain::model::site::{
-    Credential, Grant, Host, HostState, Phase, Service, SiteCommand,
-};
+use bessemer_domain::site::settings::{self, ERASE_PRIORITY};
+use bessemer_domain::site::{Credential, Grant, Host, HostState, Phase, Service, SiteCommand};
 use bessemer_domain::{CommandBody, Subject, Timestamp};
 use uuid::Uuid;
 

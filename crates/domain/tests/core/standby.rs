@@ -1,17 +1,18 @@
 //! Fast track, early boot and staging.
 
-use bessemer_domain::model::node::{
-    BootMode, DeployInterface, DeploymentSpec, EarlyBoot, FieldChange, MachineFact,
-    ManagementChange, PowerState, PowerTarget, ProvisionState, Step, StepReport, StepResult,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::queries::effects::{Effect, waiting_on};
+use bessemer_domain::agent::EarlyBoot;
+use bessemer_domain::bmc::{ManagementChange, PowerState, PowerTarget};
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::deployment::{DeployInterface, DeploymentSpec};
+use bessemer_domain::identity::MachineFact;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::queries::{Effect, waiting_on};
+use bessemer_domain::plan::{Step, StepReport, StepResult};
 use bessemer_domain::{CommandBody, Timestamp};
 
 use crate::management;
 use crate::world::{Outcome, World, deployment, ramdisk, raw_over_http};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
 
 pub(crate) fn bind(world: &mut World, token_digest: &str) -> Outcome {
     world.send(CommandBody::BindAgent {

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use bessemer_domain::model::ids::TemplateId;
-use bessemer_domain::model::node::{RequestedStep, Trait};
-use bessemer_domain::model::template::{TemplateKind, TemplateSpec, add_steps};
+use bessemer_domain::node::Trait;
+use bessemer_domain::plan::RequestedStep;
+use bessemer_domain::plan::template::{TemplateKind, TemplateSpec, add_steps};
 use bessemer_domain::{CommandBody, ErrorKind, State};
 use uuid::Uuid;
 

@@ -1,17 +1,14 @@
 //! A machine serves a tenant only when its disks hold no other tenant's data.
 
-use bessemer_domain::model::node::{FieldChange, ProvisionState, Step};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::Part;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder, Order, Part};
+use bessemer_domain::plan::Step;
 use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
 
 use crate::node_record::observe;
-use crate::world::with;
-use crate::world::{World, deployment};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
+use crate::world::{World, deployment, with};
 
 /// Runs an order to its end, and returns whether it has erased all data.
 fn erases(world: &mut World, verb: Action) -> bool {

@@ -1,19 +1,16 @@
 //! Hand-overs, automatic lessees and a lessee's notes. The simulation searches the other rules.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::allocation::AllocationSpec;
-use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::Part;
-use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::queries::access::{View, check_change, check_console, check_instance};
+use bessemer_domain::allocation::AllocationSpec;
+use bessemer_domain::deployment::DeploymentSpec;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::{Action, DeployOrder, Order, Part};
+use bessemer_domain::site::SiteCommand;
+use bessemer_domain::tenant::queries::{View, check_change, check_console, check_instance};
 
 use crate::handovers::{allocate, with_key};
 use crate::standby::deploy;
-use crate::world::with;
-use crate::world::{World, deployment};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
+use crate::world::{World, deployment, with};
 
 fn lease(world: &mut World, project: &str) {
     world.update(FieldChange::Lessee(project.to_owned())).unwrap();

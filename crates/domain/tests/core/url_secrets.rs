@@ -1,14 +1,13 @@
 //! The secrets of a machine's URLs.
 
-use bessemer_domain::model::node::{Step, StepReport};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::url_secrets::Purpose;
+use bessemer_domain::boot::url_secrets::Purpose;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::order::{Action, DeployOrder};
+use bessemer_domain::plan::{Step, StepReport};
 
 use crate::node_record::observe;
 use crate::standby::deploy;
 use crate::world::{World, deployment, ramdisk};
-use bessemer_domain::model::order::DeployOrder;
 
 fn record_secret(world: &mut World, secret: &str) {
     while world.node().claim.is_none() {

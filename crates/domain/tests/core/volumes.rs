@@ -1,8 +1,8 @@
 //! Volume connectors and targets.
 
 use bessemer_domain::model::ids::{VolumeConnectorId, VolumeTargetId};
-use bessemer_domain::model::resource::Edit;
-use bessemer_domain::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
+use bessemer_domain::resource::Edit;
+use bessemer_domain::resource::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use bessemer_domain::{CommandBody, ErrorKind};
 use serde_json::json;
 use uuid::Uuid;

@@ -1,16 +1,15 @@
 //! The work that a conductor starts and stops.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::bmc::{ManagementChange, PowerTarget};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
-use bessemer_domain::model::node::{ManagementChange, NodeSpec, PowerTarget};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::NodeSpec;
+use bessemer_domain::order::{Action, Order};
 use bessemer_domain::process::admission::ConcurrencyLimits;
 use bessemer_domain::process::workload::{Difference, Workload};
-
 use uuid::Uuid;
 
 use crate::world::{World, deployment, node_id};
-use bessemer_domain::model::order::Order;
 
 fn workload(deploys: usize) -> Workload {
     let conductor = ConductorId::try_new("c1").unwrap();

@@ -1,23 +1,25 @@
 //! The shared fixture of the core's tests: a single-member cluster that a test drives step by step.
 
-use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::bmc::{PowerState, PowerTarget};
+use bessemer_domain::conductor::Registration;
+use bessemer_domain::deployment::{
+    BootcOptions, DeployInterface, DeploymentSpec, DiskFormat, ImageDownloadSource, ImageInput,
+    ImageSpec, InstallReport, Installation, InstallationInput, PinnedContainer, ResolvedImage,
+    WriteReport,
+};
+use bessemer_domain::disk::{RaidArray, RaidLevel};
+use bessemer_domain::firmware::{Firmware, FirmwareComponent};
+use bessemer_domain::identity::MachineFact;
+use bessemer_domain::inspection::Inventory;
 use bessemer_domain::model::ids::{
     ClusterId, CommandId, ConductorId, Incarnation, NodeId, NodeName,
 };
-use bessemer_domain::model::node::Verb;
-use bessemer_domain::model::node::{
-    BootcOptions, DeployInterface, DeploymentSpec, DiskFormat, FieldChange, Firmware,
-    FirmwareComponent, ImageDownloadSource, ImageInput, ImageSpec, InstallReport, Installation,
-    InstallationInput, Inventory, MachineFact, Node, NodeSpec, PinnedContainer, PowerState,
-    PowerTarget, ProvisionState, RaidArray, RaidLevel, RequestedStep, ResolvedImage, Step,
-    StepReport, StepResult, WriteReport,
-};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::Order;
-use bessemer_domain::model::order::{Conditions, DeployOrder};
-use bessemer_domain::model::rollout::RolloutWork;
-use bessemer_domain::queries::effects::{Effect, effect};
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::node::{FieldChange, Node, NodeSpec, ProvisionState, Verb};
+use bessemer_domain::order::{Action, Conditions, DeployOrder, Order};
+use bessemer_domain::plan::queries::{Effect, effect};
+use bessemer_domain::plan::{RequestedStep, Step, StepReport, StepResult};
+use bessemer_domain::rollout::RolloutWork;
 use bessemer_domain::{
     Command, CommandBody, ErrorKind, Event, FeatureLevel, Invalid, SealedEvent, State, Timestamp,
 };
@@ -443,7 +445,7 @@ pub(crate) fn result_of(step: Step) -> StepResult {
         | Step::PrepareRescue
         | Step::PrepareService => StepResult::Agent(inventory(4 << 30)),
         Step::DeleteVolumes | Step::CreateVolumes => {
-            StepResult::Volumes(bessemer_domain::model::node::Volumes {
+            StepResult::Volumes(bessemer_domain::disk::Volumes {
                 volumes: Vec::new(),
                 has_changed: true,
                 root_device: None,
@@ -515,7 +517,7 @@ pub(crate) fn firmware(version: &str) -> Firmware {
 }
 
 pub(crate) fn inventory(disk_bytes: u64) -> Inventory {
-    let disk = bessemer_domain::model::node::Disk {
+    let disk = bessemer_domain::inspection::Disk {
         name: "/dev/sda".to_owned(),
         size_bytes: disk_bytes,
         ..Default::default()

@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::{Map, Value};
+use tool::Tool;
 
 use crate::bmc::Outcome;
 use crate::driver_info::{number, required, text, wrong};
@@ -24,7 +25,6 @@ use crate::{
     Bmc, BootDevice, BootMode, FenceCheck, Firmware, FirmwareChange, HardwareError, HealthReport,
     Indicator, SerialConsole, Summary, SystemInfo,
 };
-use tool::Tool;
 
 /// Port of RMCP+.
 const PORT_DEFAULT: u64 = 623;

@@ -7,8 +7,7 @@ use super::power;
 use super::service::Service;
 use crate::ipmi::Ipmi;
 use crate::profile::Profile;
-use crate::ssh;
-use crate::{FenceCheck, HardwareError};
+use crate::{FenceCheck, HardwareError, ssh};
 
 /// A machine behind a BMC that serves Redfish.
 pub struct Machine {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use bessemer_domain::model::ids::{CommandId, RestorationId};
-use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::site::SiteCommand;
 use bessemer_domain::{Command, CommandBody, Revision, Timestamp, Tip};
 use openraft::Membership;
 use uuid::Uuid;

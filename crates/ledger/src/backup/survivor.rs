@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bessemer_domain::model::site::{HostState, SiteCommand};
+use bessemer_domain::site::{HostState, SiteCommand};
+use bytes::Bytes;
 use futures::TryStreamExt;
+use futures::stream::BoxStream;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use tokio_util::task::TaskTracker;
 
@@ -22,9 +25,6 @@ use crate::machine::StateMachine;
 use crate::store::{Store, interrupted};
 use crate::view::View;
 use crate::{Config, MemberAddress, MemberId, OpenError, StoreError, recovery, standing};
-use bytes::Bytes;
-use futures::stream::BoxStream;
-use std::os::unix::fs::OpenOptionsExt;
 
 /// Holds the new data until it is complete. Unlike [`RESTORING`], it leaves the old data usable, so
 /// an interrupted recovery can be repeated.

@@ -12,9 +12,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{FORMAT, Header, Trailer, VERSION};
-use crate::StoreError;
 use crate::store::Store;
-use crate::{MemberAddress, MemberId};
+use crate::{MemberAddress, MemberId, StoreError};
 
 /// The size of each item of the stream.
 const SLICE_BYTES: usize = 256 << 10;

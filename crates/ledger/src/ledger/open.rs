@@ -6,6 +6,7 @@ use bessemer_domain::State;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::storage::RaftLogStorage;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -31,7 +32,6 @@ use crate::standing::{MemberIdentity, history_of};
 use crate::store::{Store, interrupted};
 use crate::view::View;
 use crate::{Config, OpenError, data_dir};
-use tokio::sync::watch;
 
 type Adjust = Box<dyn FnOnce(&State, &mut Config) + Send>;
 

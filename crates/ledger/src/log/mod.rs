@@ -26,6 +26,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use self::disk::RealDisk;
 use self::end_mark::EndMark;
+
 pub(crate) use self::record::{payload_from_parts, payload_parts};
 use self::wal::{Sizes, Wal};
 use crate::OpenError;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_proto::raft::v1 as pb;
+use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use pb::snapshot_message::Part;
@@ -34,7 +35,6 @@ use crate::standing::{Admission, MemberIdentity};
 use crate::status::known_members;
 use crate::store::{IncomingSnapshot, SnapshotRecord, Store};
 use crate::view::View;
-use bytes::Bytes;
 
 /// The time for which `GetRole` waits for the leader's confirmation.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);

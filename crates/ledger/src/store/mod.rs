@@ -29,6 +29,7 @@ use bessemer_domain::{EventHash, Revision, SealedEvent, Subject, Tip};
 use bytes::Bytes;
 
 use self::directory::Released;
+
 pub(crate) use self::files::FILE_BYTES;
 use self::history::History;
 use self::recent::{Arena, Recent};

@@ -3,13 +3,14 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::fixture::{
-    Cluster, create_node, describe_node, node_id, register_conductor, until, verify_chain,
-};
 use bessemer_domain::{EventRecord, Revision, Timestamp};
 use bessemer_ledger::backup::{self, Header, RestoreError, SoleMember};
 use bessemer_ledger::{Change, Config, Ledger, MemberId, OpenError};
 use futures::StreamExt;
+
+use crate::fixture::{
+    Cluster, create_node, describe_node, node_id, register_conductor, until, verify_chain,
+};
 
 async fn back_up(ledger: &Ledger, file: &Path) -> Header {
     let mut slices = ledger.backup().await.unwrap().unwrap();

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::time::{Duration, Instant};
 
-use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::conductor::Registration;
 use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation, NodeId};
-use bessemer_domain::model::node::{FieldChange, NodeSpec};
+use bessemer_domain::node::{FieldChange, NodeSpec};
 use bessemer_domain::{ChainVerifier, Command, CommandBody, Timestamp, Tip};
 use bessemer_ledger::{Config, Ledger, MemberId, OpenError};
 use tempfile::TempDir;

@@ -6,11 +6,12 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::fixture::{LIMIT, create_node, node_id, register_conductor, verify_chain};
 use bessemer_domain::Revision;
 use bessemer_ledger::{Config, Ledger, MemberId};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
+
+use crate::fixture::{LIMIT, create_node, node_id, register_conductor, verify_chain};
 
 /// The number of kills. Each process continues on its predecessor's data.
 const ROUNDS: u128 = 12;

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::fixture::{
-    Cluster, LIMIT, create_node, node_id, register_conductor, until, verify_chain,
-};
 use bessemer_domain::Revision;
 use bessemer_ledger::{Change, ChangeError, Changed, Ledger, MemberId};
 use bessemer_proto::raft::v1::RaftMessage;
 use bessemer_proto::raft::v1::raft_service_client::RaftServiceClient;
 use tokio::task::JoinHandle;
+
+use crate::fixture::{
+    Cluster, LIMIT, create_node, node_id, register_conductor, until, verify_chain,
+};
 
 fn add(cluster: &Cluster, id: u64) -> Change {
     Change::AddLearner { id: MemberId(id), address: cluster.address(id) }

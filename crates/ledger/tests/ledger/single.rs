@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::fixture::{
-    Cluster, command, create_node, describe_node, node_id, register_conductor, until, verify_chain,
-};
-use bessemer_domain::model::node::FieldChange;
+use bessemer_domain::node::FieldChange;
 use bessemer_domain::{CommandBody, ErrorKind, EventHash, Revision, Subject};
 use bessemer_ledger::{OpenError, ProposeError, StoreError};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::Value;
+
+use crate::fixture::{
+    Cluster, command, create_node, describe_node, node_id, register_conductor, until, verify_chain,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restart_keeps_state_revisions_and_hashes() {

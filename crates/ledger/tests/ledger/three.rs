@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use crate::fixture::{
-    Cluster, LIMIT, create_node, describe_node, node_id, register_conductor, until, verify_chain,
-};
 use bessemer_domain::machine::outcome::RETENTION;
 use bessemer_domain::{Command, ErrorKind, Revision, Subject};
 use futures::{StreamExt, TryStreamExt};
+
+use crate::fixture::{
+    Cluster, LIMIT, create_node, describe_node, node_id, register_conductor, until, verify_chain,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_member_takes_commands_and_all_agree() {

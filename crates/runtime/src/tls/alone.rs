@@ -13,8 +13,7 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
-use super::Fingerprint;
-use super::provider;
+use super::{Fingerprint, provider};
 
 /// The usual check of a handshake parses the certificate, and refuses one of X.509 version 1.
 macro_rules! signatures_by_public_key {

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use bessemer_domain::model::node::Disk;
+use bessemer_domain::inspection::Disk;
 use bessemer_image::partition::Table;
 
 use crate::disk::OpenDisk;

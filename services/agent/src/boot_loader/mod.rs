@@ -13,9 +13,11 @@ pub(crate) use copy::{check_present, check_readable, install};
 pub(crate) use rivals::Rivals;
 pub(crate) use variables::Variables;
 
-use bessemer_domain::model::survey::Fate;
+use bessemer_domain::disk::survey::Fate;
 use bessemer_image::partition::{Extent, Table};
 use bessemer_runtime::chain;
+use esp::{Esp, Signature};
+use loader::Loader;
 
 use crate::disk::OpenDisk;
 use crate::filesystem::FileSystemError;
@@ -23,8 +25,6 @@ use crate::filesystem::fat::Fat;
 use crate::machine::Machine;
 use crate::task::TaskError;
 use crate::{partition, raid};
-use esp::{Esp, Signature};
-use loader::Loader;
 
 const COPY_BYTES: u64 = 1 << 20;
 

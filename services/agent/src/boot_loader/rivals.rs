@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use bessemer_domain::Reason;
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::disk::survey::{Fate, Location, Survey, SurveyedDisk};
+use bessemer_domain::inspection::Disk;
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::node::{BootMode, Disk};
-use bessemer_domain::model::survey::{Fate, Location, Survey, SurveyedDisk};
 use bessemer_image::partition::Table;
 
 use super::esp::{self, Signature};

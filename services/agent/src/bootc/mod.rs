@@ -15,7 +15,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
+use arguments::{Install, Target};
 use bessemer_proto::v1::{BootcInstallTask, InstallReport};
+use podman::Podman;
+use scratch::Scratch;
 use tokio::io::AsyncWriteExt;
 use tokio_util::sync::CancellationToken;
 
@@ -25,9 +28,6 @@ use crate::erase::erase_metadata_of;
 use crate::image::BlobReader;
 use crate::machine::Machine;
 use crate::task::{Meter, TaskError, blocking};
-use arguments::{Install, Target};
-use podman::Podman;
-use scratch::Scratch;
 
 /// Installs the task's container.
 pub(crate) async fn install(

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use bessemer_domain::model::node::INSTALL_LOG_BYTES_MAX;
+use bessemer_domain::deployment::INSTALL_LOG_BYTES_MAX;
 use bessemer_process::{Cut, Process};
 use bessemer_proto::v1::PinnedContainer;
 use serde_json::json;

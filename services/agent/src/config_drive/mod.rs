@@ -20,6 +20,7 @@ use crate::filesystem::fat::{self, Fat};
 use crate::machine::Machine;
 use crate::partition;
 use crate::task::TaskError;
+
 pub(crate) use placement::DiskView;
 use placement::{Addition, TableChange};
 

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use bessemer_domain::model::erasure::{Level, Medium, Outcome};
+use bessemer_domain::disk::erasure::{Level, Medium, Outcome};
 use bessemer_image::partition::Extent;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;

@@ -1,6 +1,6 @@
 //! Erases the content of all disks in parallel. A disk that fails does not stop the others.
 
-use bessemer_domain::model::erasure::{Level, Medium, Outcome, describe_failures};
+use bessemer_domain::disk::erasure::{Level, Medium, Outcome, describe_failures};
 use bessemer_proto::v1::{EraseDevicesTask, EraseReport, ErasedDevice};
 use bessemer_runtime::chain;
 use tokio_util::sync::CancellationToken;
@@ -9,7 +9,8 @@ use super::content::{self, Checkpoint};
 use super::namespaces::Attached;
 use super::{drive, media};
 use crate::machine::{FoundDisk, Machine};
-use crate::raid::{self, restore::Stopped};
+use crate::raid;
+use crate::raid::restore::Stopped;
 use crate::task::{Meter, TaskError};
 
 /// Erases the disks that the task may touch.

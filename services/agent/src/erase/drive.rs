@@ -1,11 +1,11 @@
 //! Drives that erase themselves, including the spare blocks that cannot be written to.
 
-use bessemer_domain::model::erasure::Level;
-use bessemer_domain::model::survey::Access;
-
 use std::fs::File;
 use std::io;
 use std::path::Path;
+
+use bessemer_domain::disk::erasure::Level;
+use bessemer_domain::disk::survey::Access;
 
 use super::ata;
 use crate::machine::{FoundDisk, Machine};

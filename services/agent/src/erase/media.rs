@@ -1,7 +1,7 @@
 //! Finds the devices to erase, and accounts for every medium in the report.
 
-use bessemer_domain::model::erasure::{Medium, Outcome};
-use bessemer_domain::model::survey::{Access, Bus, Fate};
+use bessemer_domain::disk::erasure::{Medium, Outcome};
+use bessemer_domain::disk::survey::{Access, Bus, Fate};
 use bessemer_proto::v1::{EraseDevicesTask, EraseReport};
 use bessemer_wire::erasure::medium_to_proto;
 use bessemer_wire::inventory::disk_from_proto;

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::path::Path;
 
-use bessemer_domain::model::erasure::{Medium, Outcome, describe_failures};
+use bessemer_domain::disk::erasure::{Medium, Outcome, describe_failures};
 use bessemer_image::partition::{Extent, Gpt, Table};
 use bessemer_proto::v1::{EraseDevicesMetadataTask, EraseReport};
 use bessemer_runtime::chain;

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use bessemer_domain::model::erasure::{Medium, Outcome};
+use bessemer_domain::disk::erasure::{Medium, Outcome};
 use bessemer_proto::v1::Disk;
 
 use super::media;

@@ -39,6 +39,7 @@ use crate::disk::OpenDisk;
 use crate::machine::Machine;
 use crate::memory;
 use crate::task::{Meter, TaskError, blocking};
+
 pub(crate) use blob::BlobReader;
 use pack::PackWriter;
 pub(crate) use preflight::find_root_device;

@@ -10,6 +10,7 @@ use bessemer_image::pack::{
     manifest_bytes,
 };
 use bessemer_image::permit::masked;
+use tokio::sync::watch;
 
 use super::fetch::{Arrived, Fetch};
 use super::moved::{self, Moved};
@@ -21,8 +22,6 @@ use super::source::{MISSING_PACK_PATIENCE, Sources};
 use super::supply::Supply;
 use super::work::PIECE_CHUNKS;
 use super::writer_pool::{Job, Outcome, WriterPool};
-use tokio::sync::watch;
-
 use crate::disk::{AlignedBuffer, OpenDisk};
 use crate::task::{Meter, TaskError, blocking};
 

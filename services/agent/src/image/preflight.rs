@@ -1,6 +1,6 @@
 //! Finds the place for an image without changing a disk.
 
-use bessemer_domain::model::survey::Fate;
+use bessemer_domain::disk::survey::Fate;
 use bessemer_proto::v1::{FindRootDeviceReport, FindRootDeviceTask};
 use bessemer_wire::deployment::partitions_from_proto;
 

@@ -13,13 +13,11 @@ use bessemer_image::pack::CHUNK_BYTES;
 use bessemer_proto::v1::{RawSource, WriteReport};
 use bytes::Bytes;
 use reqwest::header::HeaderValue;
-use tokio::sync::mpsc;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::server::HttpClient;
-use super::server::{Body, FetchError};
+use super::server::{Body, FetchError, HttpClient};
 use super::source::{ORIGIN_OUTAGE_TIMEOUT, REFUSAL_PATIENCE, Sources};
 use super::target::Target;
 use super::view::ImageView;

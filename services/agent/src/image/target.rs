@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bessemer_domain::model::node::{EphemeralFormat, PartitionLayout};
+use bessemer_domain::deployment::{EphemeralFormat, PartitionLayout};
 use bessemer_image::ReadAt;
 use bessemer_image::boot::{self, Boot};
 use bessemer_image::format::{Content, gpt_sector_bytes, probe};
@@ -13,14 +13,13 @@ use bessemer_runtime::chain;
 use uuid::Uuid;
 
 use super::view::{Gap, ImageView};
-use crate::boot_loader::Rivals;
+use crate::boot_loader::{self, Rivals};
 use crate::disk::OpenDisk;
-use crate::filesystem;
 use crate::machine::Machine;
 use crate::partition::layout::Layout;
 use crate::partition::{self, write_gpt};
 use crate::task::TaskError;
-use crate::{boot_loader, config_drive};
+use crate::{config_drive, filesystem};
 
 /// The ephemeral partition's label, as used by cloud-init and Ironic.
 const EPHEMERAL_LABEL: &str = "ephemeral0";

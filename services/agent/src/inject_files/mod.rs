@@ -11,22 +11,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::model::node::{Argument, ArgumentType, OfferedStep};
+use bessemer_domain::agent::{Argument, ArgumentType, OfferedStep};
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::PluginTask;
 use bessemer_runtime::{Backoff, chain};
+use request::{Content, InjectedFile, Request};
 use reqwest::Client;
 use serde_json::{Map, Value, json};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::disk::OpenDisk;
-use crate::filesystem;
 use crate::filesystem::mounted::MountedFs;
-use crate::inventory;
 use crate::machine::Machine;
 use crate::task::{Meter, TaskError, blocking};
-use request::{Content, InjectedFile, Request};
+use crate::{filesystem, inventory};
 
 /// Download attempts, as in Ironic's agent, and the initial and maximum backoff.
 const ATTEMPTS: u32 = 10;

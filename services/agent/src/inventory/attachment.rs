@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bessemer_domain::model::survey::{Bus, Location};
+use bessemer_domain::disk::survey::{Bus, Location};
 use bessemer_proto::v1::Disk;
 
 use super::attribute;

@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use bessemer_domain::model::survey::Location;
+use bessemer_domain::disk::survey::Location;
 use bessemer_proto::v1::Disk;
 
 use super::{attachment, attribute, by_path, entries, multipath};

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use bessemer_domain::model::node::Disk;
-use bessemer_domain::model::survey::{Access, Alias, Bus, SurveyedDisk};
+use bessemer_domain::disk::survey::{Access, Alias, Bus, SurveyedDisk};
+use bessemer_domain::inspection::Disk;
 use bessemer_wire::inventory::disk_from_proto;
 
 use super::disks::{block_device, disk_at, file_properties, is_disk, members, paths, sysfs_of};

@@ -16,13 +16,14 @@ mod volume;
 use std::io;
 use std::sync::Arc;
 
-use bessemer_domain::model::node::BootMode;
+use bessemer_domain::boot::BootMode;
 use bessemer_image::boot::has_cloud_init;
 use bessemer_image::file_system::SharedImage;
 use bessemer_proto::v1::{LoadKernelReport, LoadKernelTask};
 use bessemer_runtime::telemetry;
 
 use self::entry::Entry;
+
 pub(crate) use self::error::KexecError;
 use self::uki::Program;
 use self::volume::Volume;

@@ -3,7 +3,7 @@
 //! It depends only on the disk's size and the request, so a resumed deployment finds the root
 //! partition at the same offset before any table is written.
 
-use bessemer_domain::model::node::PartitionLayout;
+use bessemer_domain::deployment::PartitionLayout;
 use bessemer_image::partition::{Extent, PARTITION_ALIGNMENT_BYTES};
 
 const MIB: u64 = 1 << 20;
@@ -51,7 +51,7 @@ impl Layout {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::model::node::{Ephemeral, EphemeralFormat};
+    use bessemer_domain::deployment::{Ephemeral, EphemeralFormat};
 
     use super::*;
 

@@ -10,13 +10,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bessemer_domain::model::node::OfferedStep;
+use bessemer_domain::agent::OfferedStep;
 use bessemer_process::{Cut, Process};
 use serde::Deserialize;
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
 use crate::{inject_files, tpm};
+
 pub(crate) use step::run;
 
 /// The timeout of `describe`.

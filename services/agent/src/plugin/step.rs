@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::model::node::{OfferedStep, STEP_ARGS_BYTES_MAX};
+use bessemer_domain::agent::OfferedStep;
+use bessemer_domain::plan::STEP_ARGS_BYTES_MAX;
 use bessemer_process::{Cut, Process, masked};
 use bessemer_proto::v1::{PluginReport, PluginTask};
 use serde_json::{Map, Value, json};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use bessemer_domain::model::survey::{ArrayLabel, Bus};
+use bessemer_domain::disk::survey::{ArrayLabel, Bus};
 use bessemer_image::partition::Extent;
 use bessemer_runtime::chain;
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::model::survey::{DiskRules, Fate, RootRequest, Survey, Work, plan};
+use bessemer_domain::disk::survey::{DiskRules, Fate, RootRequest, Survey, Work, plan};
 use bessemer_proto::v1::WantedArray;
 
 use crate::task::TaskError;
@@ -91,8 +91,8 @@ fn rest(free: &Survey, taken: &[usize]) -> Vec<usize> {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::model::node::Disk;
-    use bessemer_domain::model::survey::SurveyedDisk;
+    use bessemer_domain::disk::survey::SurveyedDisk;
+    use bessemer_domain::inspection::Disk;
     use bessemer_proto::v1::DiskHints;
 
     use super::*;

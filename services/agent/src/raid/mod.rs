@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use bessemer_domain::model::survey::{ArrayLabel, Fate};
+use bessemer_domain::disk::survey::{ArrayLabel, Fate};
 use bessemer_proto::v1::{RaidArray, RaidReport, WantedArray};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

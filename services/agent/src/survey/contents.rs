@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::Path;
 
-use bessemer_domain::model::survey::{ArrayId, Contents};
+use bessemer_domain::disk::survey::{ArrayId, Contents};
 use bessemer_image::partition::{Extent, PartitionType, Table};
 use bessemer_runtime::chain;
 

@@ -5,7 +5,7 @@ pub(crate) mod superblock;
 
 use std::path::{Path, PathBuf};
 
-use bessemer_domain::model::survey::{DiskPlan, Fate, Source, Survey, SurveyedDisk};
+use bessemer_domain::disk::survey::{DiskPlan, Fate, Source, Survey, SurveyedDisk};
 use bessemer_wire::inventory::disk_to_proto;
 
 use crate::inventory;

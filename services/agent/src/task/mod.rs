@@ -26,9 +26,10 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::disk::OpenDisk;
-use crate::image::{Locations, RelayLink};
+use crate::image::{self, Locations, RelayLink};
 use crate::machine::{FoundDisk, Machine};
-use crate::{bootc, config_drive, erase, image, plugin, raid, rescue, wait_for_disks};
+use crate::{bootc, config_drive, erase, plugin, raid, rescue, wait_for_disks};
+
 pub(crate) use error::TaskError;
 pub(crate) use meter::Meter;
 use meter::Reporter;

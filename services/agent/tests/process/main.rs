@@ -17,7 +17,6 @@ use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{StartTask, SyncTask, TaskSucceeded, WriteReport};
-
 use cache::Cache;
 use conductor::{Api, Conductor};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bessemer_domain::{CommandBody, RequestError};
 use tokio::time::Instant;
 
-use crate::operations::api::{Api, Freshness, now};
+use crate::handlers::api::{Api, Freshness, now};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 

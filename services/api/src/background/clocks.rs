@@ -8,7 +8,7 @@ use bessemer_domain::process::clocks::{is_ledger_ahead, majority};
 use bessemer_domain::{CommandBody, State, Timestamp};
 use bessemer_runtime::clock::{self, Reading};
 
-use crate::operations::api::Api;
+use crate::handlers::api::Api;
 use crate::upstream::members::ClockReader;
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
 use bessemer_domain::process::lease::CHECKS_PER_LEASE;
 
-use crate::operations::api::{Api, Freshness};
+use crate::handlers::api::{Api, Freshness};
 
 /// Expires silent conductors while this member leads. Ends when the member stops.
 pub(crate) async fn run(api: Arc<Api>) {

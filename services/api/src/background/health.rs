@@ -3,13 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::operations::cluster::waits_for;
 use bessemer_ledger::{Ledger, Status};
 use tokio::time::interval;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use crate::operations::api::Api;
+use crate::handlers::api::Api;
+use crate::handlers::cluster::waits_for;
 
 /// A fraction of the election timeout.
 const POLL_PERIOD: Duration = Duration::from_millis(200);

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::model::site::settings;
+use bessemer_domain::site::settings;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::operations::api::Api;
+use crate::handlers::api::Api;
 use crate::upstream::hosts;
 
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::ConductorId;
-use bessemer_domain::model::site::{Host, HostState, SiteCommand};
+use bessemer_domain::site::{Host, HostState, SiteCommand};
 use bessemer_domain::{CommandBody, RequestError};
 use bessemer_ledger::{Change, MemberId};
 
-use crate::operations::api::Api;
-use crate::operations::ledger_error;
+use crate::handlers::api::Api;
+use crate::handlers::ledger_error;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 

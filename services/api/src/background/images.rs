@@ -4,15 +4,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::site::SiteCommand;
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1::image_maintenance_service_client::ImageMaintenanceServiceClient;
 use bessemer_proto::{message, v1};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::operations::api::Api;
-use crate::operations::site::inventory::{Inventory, Transfer};
+use crate::handlers::api::Api;
+use crate::handlers::site::inventory::{Inventory, Transfer};
 use crate::upstream::image_caches::ImageCaches;
 
 const INTERVAL: Duration = Duration::from_secs(2);

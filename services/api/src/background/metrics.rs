@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use bessemer_domain::State;
-use bessemer_domain::model::baseline::Drift;
-use bessemer_domain::model::node::ProvisionState;
-use bessemer_domain::model::rollout::Standing;
-use bessemer_domain::queries::effects;
+use bessemer_domain::firmware::baseline::Drift;
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::rollout::Standing;
+use bessemer_domain::{State, plan};
 use bessemer_ledger::Status;
 use bessemer_runtime::monitor::Monitor;
 use prometheus_client::metrics::family::Family;
@@ -15,9 +14,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use crate::background::health;
-use crate::operations::api::{Api, now};
-use crate::operations::command_metrics::CommandMetrics;
-use crate::operations::wait;
+use crate::handlers::api::{Api, now};
+use crate::handlers::command_metrics::CommandMetrics;
+use crate::handlers::wait;
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
 
@@ -151,7 +150,7 @@ impl ScrapedGauges {
             }
             maintenance += i64::from(node.maintenance.is_some());
             unowned += i64::from(state.owner(node).is_none());
-            if let Some(wait) = effects::waiting_on(state, node) {
+            if let Some(wait) = plan::queries::waiting_on(state, node) {
                 waiting += 1;
                 late += i64::from(wait::is_late(&wait, now));
             }

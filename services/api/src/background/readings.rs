@@ -7,15 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::{NodeId, RolloutId};
-use bessemer_domain::queries::rollout::unread;
+use bessemer_domain::rollout::queries::unread;
 use bessemer_domain::{CommandBody, RequestError, State};
 use bessemer_wire::redact;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use crate::operations::api::{Api, Freshness};
-use crate::operations::lookup::conductor_address;
+use crate::handlers::api::{Api, Freshness};
+use crate::handlers::lookup::conductor_address;
 use crate::upstream::conductors;
 
 const INTERVAL: Duration = Duration::from_millis(250);

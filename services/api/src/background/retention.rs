@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::model::site::settings;
+use bessemer_domain::site::settings;
 use bessemer_domain::{State, Timestamp};
 use bessemer_proto::v1;
 use bessemer_wire::time;
 use tokio::time::{Instant, interval};
 
-use crate::operations::api::{Api, now};
-use crate::operations::heard::HeartbeatCache;
+use crate::handlers::api::{Api, now};
+use crate::handlers::heard::HeartbeatCache;
 
 /// Events are deleted a file at a time, and no file fills within this interval.
 const POLL_PERIOD: Duration = Duration::from_secs(600);
@@ -92,7 +92,7 @@ fn published_until(
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::model::conductor::Registration;
+    use bessemer_domain::conductor::Registration;
     use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation};
     use bessemer_domain::{Event, EventRecord, FeatureLevel, Revision, Subject};
     use uuid::Uuid;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::health;
-use crate::operations::api::Api;
+use crate::handlers::api::Api;
 use crate::upstream::hosts;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

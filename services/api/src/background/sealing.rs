@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bessemer_domain::State;
 
-use crate::operations::api::Api;
-use crate::operations::secrets::Scope;
+use crate::handlers::api::Api;
+use crate::handlers::secrets::Scope;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_access::oidc::Provider;
-use bessemer_domain::model::site::{SiteCommand, settings};
+use bessemer_domain::site::{SiteCommand, settings};
 use bessemer_domain::{RequestError, State};
 use bessemer_runtime::telemetry;
 use tokio::time::sleep;
 
-use crate::operations::api::{Api, now};
+use crate::handlers::api::{Api, now};
 
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(20);
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::site::{Site, settings};
+use bessemer_domain::site::{Site, settings};
 use bessemer_runtime::config::{ConfigError, Settings};
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,8 @@
 //! The member's settings for deployments and cleaning. Their names and tables are those of
 //! `ironic.conf`.
 
-use bessemer_domain::model::cleaning::CleaningPolicy;
-use bessemer_domain::model::node::{DeployInterface, ImageDownloadSource};
+use bessemer_domain::deployment::{DeployInterface, ImageDownloadSource};
+use bessemer_domain::plan::cleaning::CleaningPolicy;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// The `[agent]` table.

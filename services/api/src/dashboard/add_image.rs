@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::layout::{self, Page, Tab};
 use super::problem::Problem;
 use super::{Dashboard, Shared};
-use crate::operations::caller::Requester;
+use crate::handlers::caller::Requester;
 
 /// How long the browser waits. Proxies end a request after 30 s or more.
 const WAIT: Duration = Duration::from_secs(20);

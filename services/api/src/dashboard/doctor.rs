@@ -11,7 +11,7 @@ use super::Shared;
 use super::layout::{Page, Tab, chip, with_code};
 use super::phase::Phase;
 use super::problem::Problem;
-use crate::operations::caller::Requester;
+use crate::handlers::caller::Requester;
 
 /// `GET /doctor`
 pub(super) async fn page(

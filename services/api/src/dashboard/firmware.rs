@@ -13,7 +13,7 @@ use super::Shared;
 use super::layout::{Page, Tab, chip, grouped, with_code};
 use super::phase::Phase;
 use super::problem::Problem;
-use crate::operations::firmware::fleet_firmware;
+use crate::handlers::firmware::fleet_firmware;
 
 /// The most nodes that one row names.
 const NAMED_MAX: usize = 12;

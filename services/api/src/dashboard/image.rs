@@ -7,17 +7,16 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::{Html, Response};
 use bessemer_domain::State as ClusterState;
-use bessemer_domain::model::node::Step;
+use bessemer_domain::plan::Step;
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
-
 use futures::FutureExt;
 use maud::{Markup, html};
 use tokio::time::Instant;
 
 use super::layout::{self, Page, Section, Tab, ago};
 use super::{Dashboard, Shared, live as stream};
-use crate::operations::progress;
+use crate::handlers::progress;
 use crate::upstream::image_caches::{CacheContents, is_same};
 
 const POLL_PERIOD: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
 //! The shared page layout: head, navigation, member status and value formatting.
 
 use bessemer_domain::Timestamp;
-use bessemer_domain::model::node::ProvisionState;
+use bessemer_domain::node::ProvisionState;
 use bessemer_wire::{quantity, time};
 use maud::{DOCTYPE, Markup, html};
 use prost_types::Timestamp as ProtoTimestamp;
@@ -9,7 +9,7 @@ use prost_types::Timestamp as ProtoTimestamp;
 use super::assets;
 use super::phase::Phase;
 use crate::background::health;
-use crate::operations::api::Api;
+use crate::handlers::api::Api;
 
 /// The pages that the navigation leads to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -18,7 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use super::Dashboard;
 use super::layout::{self, Section};
-use crate::operations::api::USER_STREAM_LIFETIME;
+use crate::handlers::api::USER_STREAM_LIFETIME;
 
 /// Renders a page's current sections.
 pub(super) type Render = Box<dyn FnMut() -> BoxFuture<'static, Vec<Section>> + Send>;

@@ -28,9 +28,8 @@ mod stuck;
 
 use std::sync::{Arc, LazyLock};
 
-use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::middleware;
+use axum::{Router, middleware};
 use bessemer_access::table::Need;
 use bessemer_proto::v1::Permission;
 use bessemer_runtime::server::{self, Protocol};
@@ -38,8 +37,8 @@ use bessemer_runtime::tls::Listener;
 
 use self::problem::Problem;
 use self::samples::Samples;
+use crate::handlers::api::Api;
 use crate::http::routes::{Route, routes, table};
-use crate::operations::api::Api;
 
 /// Large enough for a deployment with its user data.
 const FORM_BYTES_MAX: usize = 4 * 1024 * 1024;

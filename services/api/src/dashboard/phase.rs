@@ -1,6 +1,6 @@
 //! Groups the provision states into a few phases for display.
 
-use bessemer_domain::model::node::{Node, ProvisionState};
+use bessemer_domain::node::{Node, ProvisionState};
 
 /// A group of states. Each has a colour and, for colour-blind users, a symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -16,8 +16,8 @@ use super::layout::{self, Page, Section, Tab, ago, facts, text};
 use super::node::may_act;
 use super::problem::Problem;
 use super::{Dashboard, Shared, live as stream};
-use crate::operations::caller::Requester;
-use crate::operations::rollout::{find, newest_first};
+use crate::handlers::caller::Requester;
+use crate::handlers::rollout::{find, newest_first};
 
 const POLL_PERIOD: Duration = Duration::from_secs(1);
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bessemer_domain::model::node::ProvisionState;
+use bessemer_domain::node::ProvisionState;
 use bessemer_domain::{Event, EventRecord, Revision, State};
 use bessemer_wire::quantity;
 use maud::{Markup, html};
@@ -26,7 +26,7 @@ struct Sample {
     nodes: [u64; Phase::ALL.len()],
     /// Deployments that were completed since the sample before.
     completed: u64,
-    commits: crate::operations::commit::Latency,
+    commits: crate::handlers::commit::Latency,
 }
 
 /// The newest samples, oldest first.
@@ -85,7 +85,7 @@ fn completed_after(dashboard: &Dashboard, seen: &mut Revision) -> u64 {
 const ACTIVE: &[u8] = br#""to":"active""#;
 
 impl Sample {
-    fn of(state: &State, completed: u64, commits: crate::operations::commit::Latency) -> Self {
+    fn of(state: &State, completed: u64, commits: crate::handlers::commit::Latency) -> Self {
         let mut sample = Self { nodes: Default::default(), completed, commits };
         for node in state.nodes() {
             let phase = Phase::of_node(node);

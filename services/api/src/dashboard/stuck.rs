@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::{Html, Response};
-use bessemer_domain::model::node::{Node, Step};
-use bessemer_domain::queries::effects::{self, WaitingOn};
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::queries::WaitingOn;
+use bessemer_domain::plan::{self, Step};
 use bessemer_domain::{State as ClusterState, Timestamp};
 use bessemer_wire::time;
 use futures::FutureExt;
@@ -15,8 +16,8 @@ use maud::{Markup, html};
 
 use super::layout::{self, Page, Section, Tab};
 use super::{Dashboard, Shared, live as stream};
-use crate::operations::api::now;
-use crate::operations::wait;
+use crate::handlers::api::now;
+use crate::handlers::wait;
 
 /// With more waiting nodes than this, the operator should check the conductors first.
 const SHOWN_MAX: usize = 200;
@@ -125,7 +126,7 @@ fn waiting(dashboard: &Dashboard, state: &ClusterState) -> Waiting {
     let mut waiting: Vec<_> = state
         .nodes()
         .filter_map(|node| {
-            let wait = effects::waiting_on(state, node)?;
+            let wait = plan::queries::waiting_on(state, node)?;
             let urgency = Urgency::of(node, &wait, now);
             Some((node, wait, urgency))
         })
@@ -214,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_hold_is_not_blamed_on_the_bmc() {
-        let hold = bessemer_domain::model::node::RequestedStep {
+        let hold = bessemer_domain::plan::RequestedStep {
             step: "hold".to_owned(),
             args: Default::default(),
             priority: 50,

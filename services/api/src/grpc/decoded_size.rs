@@ -8,7 +8,7 @@ use prost::DecodeError;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
-use crate::operations::redaction::MESSAGES;
+use crate::handlers::redaction::MESSAGES;
 
 /// The largest estimate that is accepted.
 pub(super) const BYTES_MAX: usize = 64 << 20;

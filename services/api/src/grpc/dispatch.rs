@@ -30,8 +30,8 @@ use tower::service_fn;
 use super::call::Call;
 use super::decoded_size::{self, Unacceptable};
 use super::quota::{Charge, Quotas};
-use crate::operations::api::Api;
-use crate::operations::caller::Requester;
+use crate::handlers::api::Api;
+use crate::handlers::caller::Requester;
 use crate::upstream::REQUEST_TIMEOUT;
 
 /// Largest message received or sent; clients have the same limit.

@@ -23,9 +23,9 @@ use tonic::service::Routes;
 use tonic_types::{ErrorDetails, StatusExt};
 
 use self::dispatch::{Handler, MESSAGE_BYTES_MAX, Method, Responses};
-use crate::operations::api::Api;
-use crate::operations::caller::Requester;
-use crate::operations::redaction::{Clearance, MESSAGES};
+use crate::handlers::api::Api;
+use crate::handlers::caller::Requester;
+use crate::handlers::redaction::{Clearance, MESSAGES};
 
 /// Largest lookup request, which needs no authentication.
 const LOOKUP_BYTES_MAX: usize = 64 * 1024;

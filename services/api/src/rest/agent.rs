@@ -4,9 +4,10 @@ use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::ErrorCode;
+use bessemer_domain::disk::queries::for_python_agent;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Node, Step};
-use bessemer_domain::queries::disks::for_python_agent;
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::Step;
 use bessemer_proto::v1;
 use bessemer_wire::python_agent::node_json;
 use serde_json::{Value, json};
@@ -18,7 +19,7 @@ use super::node::inventory;
 use super::query::Query;
 use super::value::Fields;
 use super::{Shared, answer};
-use crate::operations::python_agent::without_name;
+use crate::handlers::python_agent::without_name;
 
 /// The agent's heartbeat timeout. It bounds how long a new conductor waits for the agent after a
 /// takeover.

@@ -3,15 +3,14 @@
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::header::CONTENT_LENGTH;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bessemer_access::Who;
 use serde::Serialize;
 
-use crate::operations::redaction::{self, Clearance};
+use crate::handlers::redaction::{self, Clearance};
 
 pub(super) fn ok(body: &impl Serialize) -> Response {
     with(StatusCode::OK, body)

@@ -16,7 +16,7 @@ use super::Rest;
 use super::fault::Fault;
 use super::path::LiteralPath;
 use super::version::Microversion;
-use crate::operations::caller::{Caller, Requester};
+use crate::handlers::caller::{Caller, Requester};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 

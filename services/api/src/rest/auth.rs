@@ -15,8 +15,8 @@ use axum::response::{IntoResponse, Response};
 use bessemer_access::table::{self, Need};
 use bessemer_access::{Identity, Role, Who};
 use bessemer_domain::RequestError;
-use bessemer_domain::model::portgroup::PortgroupSpec;
-use bessemer_domain::model::resource::Spec;
+use bessemer_domain::network::portgroup::PortgroupSpec;
+use bessemer_domain::resource::Spec;
 use bessemer_runtime::tls::Peer;
 use serde::{Deserialize, Serialize};
 
@@ -25,9 +25,9 @@ use super::fault::Fault;
 use super::keystone::Keystone;
 use super::node::reference;
 use super::passwords::Passwords;
+use crate::handlers::api::Freshness;
+use crate::handlers::project::is_seen;
 use crate::http::origin::{is_own, unknown_host};
-use crate::operations::api::Freshness;
-use crate::operations::project::is_seen;
 use crate::{Config, StartError};
 
 /// How requests to the Ironic REST API are authenticated.
@@ -235,7 +235,7 @@ async fn check_nodes(rest: &Rest, project: &str, parts: &mut Parts) -> Result<()
     }
     for (_, group) in named.iter().filter(|(name, _)| name == "portgroup") {
         let is_theirs = |state: &bessemer_domain::State| {
-            let found = crate::operations::resource::find(state.portgroups(), group).ok();
+            let found = crate::handlers::resource::find(state.portgroups(), group).ok();
             found
                 .and_then(|it| state.node(it.spec.node))
                 .is_some_and(|it| is_seen(Some(project), it))

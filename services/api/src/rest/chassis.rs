@@ -1,7 +1,7 @@
 //! Chassis.
 
 use bessemer_domain::State;
-use bessemer_domain::model::chassis::{Chassis, ChassisSpec};
+use bessemer_domain::resource::chassis::{Chassis, ChassisSpec};
 use bessemer_proto::v1;
 use bessemer_wire::chassis;
 
@@ -11,8 +11,8 @@ use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{FieldValue, Links, text};
 use super::value::Fields;
-use crate::operations::chassis::CHASSIS;
-use crate::operations::resource::Kind;
+use crate::handlers::chassis::CHASSIS;
+use crate::handlers::resource::Kind;
 
 /// `/v1/chassis`
 pub(super) struct AllChassis;

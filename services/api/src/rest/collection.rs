@@ -4,10 +4,10 @@ use axum::extract::{Path, Query as Pairs};
 use axum::http::header::LOCATION;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::{NodeId, NodeName};
-use bessemer_domain::model::node::JsonMap;
-use bessemer_domain::model::port::MacAddress;
-use bessemer_domain::model::resource::{Edit, Resource as StoredResource, Spec};
+use bessemer_domain::network::port::MacAddress;
+use bessemer_domain::resource::{Edit, Resource as StoredResource, Spec};
 use bessemer_domain::{CommandBody, ErrorCode, RequestError, State};
 use bessemer_secrets::KeyRing;
 use uuid::Uuid;
@@ -21,10 +21,10 @@ use super::query::Query;
 use super::resource::{Columns, Context, Resource, Settable};
 use super::value::Fields;
 use super::{Rest, Shared, answer};
-use crate::operations::api::Freshness;
-use crate::operations::project::{View, is_seen};
-use crate::operations::reference::new_id;
-use crate::operations::resource::{Kind, find};
+use crate::handlers::api::Freshness;
+use crate::handlers::project::{View, is_seen};
+use crate::handlers::reference::new_id;
+use crate::handlers::resource::{Kind, find};
 
 /// The version from which ports can be listed by their group.
 pub(super) const PORTS_OF_GROUP_SINCE: u16 = 24;

@@ -3,7 +3,7 @@
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
-use bessemer_domain::model::conductor::Conductor;
+use bessemer_domain::conductor::Conductor;
 
 use super::Shared;
 use super::asked::RequestContext;
@@ -12,7 +12,7 @@ use super::node::interfaces::hardware_type;
 use super::query::Query;
 use super::resource::{Context, Field, Resource};
 use super::shown::{FieldValue, texts};
-use crate::operations::api::Freshness;
+use crate::handlers::api::Freshness;
 
 /// The version of the API that shows conductors.
 const SINCE: u16 = 49;

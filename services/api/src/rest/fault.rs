@@ -6,13 +6,12 @@
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::{Cause, ErrorCode, Invalid, Remedy, RequestError};
+use bessemer_domain::{Cause, ErrorCode, Invalid, Remedy, RequestError, tenant};
 use bessemer_runtime::text::mark_empty;
 use serde_json::json;
 
 use super::remedies::as_request;
-use crate::operations::instance_info::Malformed;
-use bessemer_domain::queries::access;
+use crate::handlers::instance_info::Malformed;
 
 /// Why a request was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -146,8 +145,8 @@ impl From<Malformed> for Fault {
     }
 }
 
-impl From<access::Refusal> for Fault {
-    fn from(refusal: access::Refusal) -> Self {
+impl From<tenant::queries::Refusal> for Fault {
+    fn from(refusal: tenant::queries::Refusal) -> Self {
         RequestError::from(refusal).into()
     }
 }

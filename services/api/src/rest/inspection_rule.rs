@@ -2,7 +2,7 @@
 //! `{inventory[cpu][count]}`, into the document of `GET …/inventory`.
 
 use bessemer_domain::State;
-use bessemer_domain::model::inspection::{
+use bessemer_domain::inspection::{
     Action, ActionOperation, Condition, InspectionRule, InspectionRuleSpec, Multiple,
 };
 use bessemer_proto::v1;
@@ -15,8 +15,8 @@ use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{FieldValue, text};
 use super::value::Fields;
-use crate::operations::inspection_rule::INSPECTION_RULES;
-use crate::operations::resource::Kind;
+use crate::handlers::inspection_rule::INSPECTION_RULES;
+use crate::handlers::resource::Kind;
 
 /// `/v1/inspection_rules`
 pub(super) struct InspectionRules;

@@ -41,7 +41,6 @@ mod volume;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use self::version::Microversion;
 use axum::http::{Method, Uri};
 use axum::{Extension, Router, middleware};
 use bessemer_runtime::proxy::ProxyChoice;
@@ -51,11 +50,13 @@ use reqwest::Url;
 use tower::ServiceExt;
 
 use self::auth::Auth;
+use self::version::Microversion;
+
 pub use self::auth::AuthStrategy;
 use self::fault::Fault;
 pub use self::keystone::KeystoneConfig;
 pub use self::routes::rest_routes;
-use crate::operations::api::Api;
+use crate::handlers::api::Api;
 use crate::{Config, StartError};
 
 /// The state that all handlers share.

@@ -5,8 +5,8 @@ use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeName;
 
 use super::version::Microversion;
-use crate::operations::api::Api;
-use crate::operations::{resource, template};
+use crate::handlers::api::Api;
+use crate::handlers::{resource, template};
 
 /// From this version on, `.json` is part of a name.
 const LITERAL_SUFFIX_SINCE: u16 = 91;

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
-use bessemer_domain::model::network::SWITCHPORT;
-use bessemer_domain::model::port::{MacAddress, Port, PortChange, PortSpec};
+use bessemer_domain::network::SWITCHPORT;
+use bessemer_domain::network::port::{MacAddress, Port, PortChange, PortSpec};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_wire::port;
@@ -20,9 +20,9 @@ use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{FieldValue, optional, text};
 use super::value::Fields;
-use crate::operations::port::PORTS;
-use crate::operations::project::View;
-use crate::operations::resource::Kind;
+use crate::handlers::port::PORTS;
+use crate::handlers::project::View;
+use crate::handlers::resource::Kind;
 
 /// `/v1/ports`
 pub(super) struct Ports;

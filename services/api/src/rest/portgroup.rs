@@ -1,8 +1,8 @@
 //! Port groups.
 
 use bessemer_domain::State;
-use bessemer_domain::model::port::MacAddress;
-use bessemer_domain::model::portgroup::{Portgroup, PortgroupSpec};
+use bessemer_domain::network::port::MacAddress;
+use bessemer_domain::network::portgroup::{Portgroup, PortgroupSpec};
 use bessemer_proto::v1;
 use bessemer_wire::portgroup;
 
@@ -12,8 +12,8 @@ use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{FieldValue, Links, optional, text};
 use super::value::Fields;
-use crate::operations::portgroup::PORTGROUPS;
-use crate::operations::resource::Kind;
+use crate::handlers::portgroup::PORTGROUPS;
+use crate::handlers::resource::Kind;
 
 /// `/v1/portgroups`
 pub(super) struct Portgroups;

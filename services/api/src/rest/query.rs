@@ -44,7 +44,7 @@ impl Query {
 
 /// Parses a boolean as oslo does.
 pub(super) fn flag(name: &str, text: &str) -> Result<bool, Fault> {
-    Ok(crate::operations::instance_info::values::flag(name, text)?)
+    Ok(crate::handlers::instance_info::values::flag(name, text)?)
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::resource::{Resource as StoredResource, Spec};
-use bessemer_domain::queries::access::View;
+use bessemer_domain::resource::{Resource as StoredResource, Spec};
+use bessemer_domain::tenant::queries::View;
 
 use super::answer;
 use super::asked::RequestContext;

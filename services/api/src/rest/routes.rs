@@ -7,15 +7,12 @@ use bessemer_access::table::Need;
 use super::chassis::AllChassis;
 use super::collection::{create, detail, list, list_of_node, remove, show, update};
 use super::inspection_rule::InspectionRules;
-use super::node::management;
-use super::port::Ports;
+use super::node::{self, management};
+use super::port::{self, Ports};
 use super::portgroup::Portgroups;
 use super::template::{DeployTemplates, Runbooks};
-use super::volume::{VolumeConnectors, VolumeTargets};
-use super::{
-    Rest, agent, allocation, conductor, driver, event, node, port, root, runbook_traits, shard,
-    volume,
-};
+use super::volume::{self, VolumeConnectors, VolumeTargets};
+use super::{Rest, agent, allocation, conductor, driver, event, root, runbook_traits, shard};
 use crate::http::routes::{Route, routes, table};
 
 /// The method, path and permission of every route of the Ironic REST API.

@@ -4,7 +4,7 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::JsonMap;
 use serde_json::{Value, json};
 
 use super::asked::RequestContext;
@@ -14,7 +14,7 @@ use super::fault::Fault;
 use super::template::{RUNBOOK_TRAITS_SINCE, Runbooks};
 use super::value::{Fields, texts};
 use super::{Shared, answer};
-use crate::operations::api::Freshness;
+use crate::handlers::api::Freshness;
 
 const WHAT: &str = "traits of runbooks";
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::asked::RequestContext;
 use super::fault::Fault;
 use super::{Shared, answer};
-use crate::operations::api::Freshness;
+use crate::handlers::api::Freshness;
 
 const SINCE: u16 = 82;
 

@@ -4,7 +4,7 @@
 use std::fmt::{self, Display};
 
 use bessemer_domain::Timestamp;
-use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::JsonMap;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 use time::UtcDateTime;

@@ -1,9 +1,8 @@
 //! Deploy templates and runbooks: two representations of a list of steps.
 
-use super::asked::RequestContext;
-
-use bessemer_domain::model::node::{STEP_INTERFACES, Trait};
-use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec};
+use bessemer_domain::node::Trait;
+use bessemer_domain::plan::STEP_INTERFACES;
+use bessemer_domain::plan::template::{Template, TemplateKind, TemplateSpec};
 use bessemer_domain::{Invalid, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, open_template};
@@ -11,15 +10,15 @@ use bessemer_wire::step_list::{self, StepList};
 use bessemer_wire::{mask, template};
 use serde_json::{Value, json};
 
+use super::asked::RequestContext;
 use super::collection::{Collection, Test};
 use super::fault::Fault;
 use super::query::Query;
 use super::resource::{Context, Field, Resource};
 use super::shown::{FieldValue, text, texts};
 use super::value::{self, Fields};
-
-use crate::operations::resource::Kind;
-use crate::operations::template::{TEMPLATES, find};
+use crate::handlers::resource::Kind;
+use crate::handlers::template::{TEMPLATES, find};
 
 type F = Field<Template>;
 

@@ -1,13 +1,14 @@
 //! Parses JSON values into field types. `null` is treated as absent.
 
-use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::JsonMap;
 use bessemer_wire::json;
 use prost_types::Struct;
 use serde_json::{Map, Value};
 
 use super::fault::Fault;
 use super::query;
-pub(super) use crate::operations::instance_info::values::{texts, whole};
+
+pub(super) use crate::handlers::instance_info::values::{texts, whole};
 
 /// A string; empty for null.
 pub(super) fn text(field: &str, value: &Value) -> Result<String, Fault> {

@@ -3,9 +3,10 @@
 use axum::extract::Path;
 use axum::response::Response;
 use bessemer_domain::State;
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{JsonMap, PowerState};
-use bessemer_domain::model::volume::{
+use bessemer_domain::resource::volume::{
     VolumeConnector, VolumeConnectorSpec, VolumeTarget, VolumeTargetSpec,
 };
 use bessemer_proto::v1;
@@ -20,10 +21,10 @@ use super::resource::{Field, Resource};
 use super::shown::{FieldValue, Links};
 use super::value::Fields;
 use super::{Shared, answer};
-use crate::operations::api::Freshness;
-use crate::operations::project::View;
-use crate::operations::resource::Kind;
-use crate::operations::volume::{CONNECTORS, TARGETS};
+use crate::handlers::api::Freshness;
+use crate::handlers::project::View;
+use crate::handlers::resource::Kind;
+use crate::handlers::volume::{CONNECTORS, TARGETS};
 
 const SINCE: u16 = 32;
 

@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::{Node, SystemIdentity};
+use bessemer_domain::identity::SystemIdentity;
+use bessemer_domain::node::Node;
 use bessemer_domain::{ErrorKind, Invalid, Reason, RequestError};
-use bessemer_proto::v1::DescribeVifRequest;
 use bessemer_proto::v1::conductor_bmc_service_client::ConductorBmcServiceClient;
 use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServiceClient;
 use bessemer_proto::v1::conductor_log_service_client::ConductorLogServiceClient;
 use bessemer_proto::v1::python_agent_relay_service_client::PythonAgentRelayServiceClient;
 use bessemer_proto::v1::{
-    CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, DescribeVifResponse,
-    GetNodeHealthRequest, IdentifyRequest, NodeHealth, NodeProbe, ProbeBmcRequest,
-    ProbeBmcResponse, ProbeObservedNodesRequest, ReadLogsRequest, ReadLogsResponse,
-    RefreshFirmwareRequest, RefreshFirmwareResponse, RelayHeartbeatRequest, RelayInventoryRequest,
+    CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, DescribeVifRequest,
+    DescribeVifResponse, GetNodeHealthRequest, IdentifyRequest, NodeHealth, NodeProbe,
+    ProbeBmcRequest, ProbeBmcResponse, ProbeObservedNodesRequest, ReadLogsRequest,
+    ReadLogsResponse, RefreshFirmwareRequest, RefreshFirmwareResponse, RelayHeartbeatRequest,
+    RelayInventoryRequest,
 };
 use bessemer_runtime::tls::Transport;
 use bessemer_runtime::{chain, deadline};

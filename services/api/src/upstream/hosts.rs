@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use bessemer_domain::model::site::{Host, Site, ports};
+use bessemer_domain::site::{Host, Site, ports};
 use bessemer_proto::v1::host_service_client::HostServiceClient;
 use bessemer_proto::{FILE_METADATA, v1};
 use bessemer_runtime::clock::Reading;

@@ -1,6 +1,6 @@
 //! Agents looking up their node.
 
-use bessemer_domain::model::node::StepResult;
+use bessemer_domain::plan::StepResult;
 use bessemer_proto::v1;
 use bessemer_proto::v1::agent_lookup_service_client::AgentLookupServiceClient;
 use sha2::{Digest, Sha256};

@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use bessemer_domain::bmc::PowerState;
 use bessemer_domain::model::ids::{CommandId, ConductorId, NodeId, NodeName};
-use bessemer_domain::model::node::{NodeSpec, PowerState, StepReport, StepResult};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::NodeSpec;
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::{StepReport, StepResult};
 use bessemer_domain::{Command, CommandBody, Outcome, Timestamp};
 use bessemer_proto::v1;
 use futures::future::join_all;
 use uuid::Uuid;
 
 use crate::member::{CONDUCTOR, Running, command_id, id_of, new_node, refusal, verb};
-use bessemer_domain::model::order::Order;
 
 const MACHINES: usize = 1000;
 

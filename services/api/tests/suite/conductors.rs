@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bessemer_proto::v1;
-
 use tokio::time::{Instant, sleep};
 
 use crate::member::{CONDUCTOR, Running, verb};

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::StepResult;
+use bessemer_domain::order::Order;
+use bessemer_domain::plan::StepResult;
 use bessemer_proto::v1;
 use reqwest::{Client, Response, StatusCode};
 use tokio::time::timeout;
 
 use crate::member::{CONDUCTOR, Running, command_id, id_of, new_node, state_of};
 use crate::rollouts::request;
-use bessemer_domain::model::order::Order;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -583,8 +583,8 @@ async fn network_form_sets_the_interface_and_a_port() {
 #[tokio::test(flavor = "multi_thread")]
 async fn retry_is_offered_after_a_failure_and_not_after_an_abort() {
     use bessemer_domain::CommandBody;
-    use bessemer_domain::model::node::{Step, StepReport};
-    use bessemer_domain::model::order::Action::{Abort, Clean, Inspect, Manage};
+    use bessemer_domain::order::Action::{Abort, Clean, Inspect, Manage};
+    use bessemer_domain::plan::{Step, StepReport};
 
     let clean = Clean(vec![Step::EraseDevices]);
     for (order, is_aborted, button) in [

@@ -1,7 +1,8 @@
 //! Inspection rules and node validation.
 
 use bessemer_proto::v1;
-use prost_types::{Value, value::Kind};
+use prost_types::Value;
+use prost_types::value::Kind;
 
 use crate::member::{Running, command_id, new_node, refusal};
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bessemer_api::{Config, Handle, Member, start};
 use bessemer_client::{Client, Error, Refusal};
-use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::conductor::Registration;
 use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation, NodeId, PlanId};
-use bessemer_domain::model::node::{StepReport, StepResult};
+use bessemer_domain::plan::{StepReport, StepResult};
 use bessemer_domain::{Command, CommandBody, Outcome, Timestamp};
 use bessemer_proto::v1;
 use tokio::time::{Instant, sleep};

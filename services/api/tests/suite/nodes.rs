@@ -1,7 +1,8 @@
 //! Enrolling, reading, listing and changing nodes.
 
 use bessemer_proto::v1;
-use prost_types::{FieldMask, Struct, Value, value::Kind};
+use prost_types::value::Kind;
+use prost_types::{FieldMask, Struct, Value};
 
 use crate::member::{Running, command_id, id_of, new_node, refusal, state_of, verb};
 

@@ -1,6 +1,6 @@
 //! Rollouts over gRPC: planning, idempotent creation, control, listing and validation.
 
-use bessemer_domain::model::node::StepResult;
+use bessemer_domain::plan::StepResult;
 use bessemer_proto::v1;
 use bessemer_proto::v1::health_check::{CallBack, Kind};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::conductor::Registration;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_proto::{message, v1};
 use futures::future::join_all;

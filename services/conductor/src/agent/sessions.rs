@@ -11,8 +11,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bessemer_domain::agent::OfferedStep;
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::inspection::Inventory;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{BootMode, Inventory, Node, OfferedStep};
+use bessemer_domain::node::Node;
 use bessemer_domain::process::task::plan_of;
 use bessemer_domain::{ErrorKind, Invalid};
 use bessemer_proto::v1::agent_message::Message as FromAgent;

@@ -1,10 +1,11 @@
 //! The device or media from which a machine boots.
 
-use bessemer_domain::model::node::{
-    BootInterface, BootOnce, BootRequest, DeployInterface, Deployment, Node, ProvisionState,
-};
-use bessemer_domain::model::url_secrets::UrlSecrets;
-use bessemer_domain::queries::boot_mode::{self, Purpose};
+use bessemer_domain::bmc::BootOnce;
+use bessemer_domain::boot::queries::boot_mode::{self, Purpose};
+use bessemer_domain::boot::url_secrets::UrlSecrets;
+use bessemer_domain::boot::{BootInterface, BootRequest};
+use bessemer_domain::deployment::{DeployInterface, Deployment};
+use bessemer_domain::node::{Node, ProvisionState};
 use bessemer_hardware::{BootDevice, NetworkProtocol};
 
 use super::gate::{Bmc, boot_mode_from_hardware, boot_mode_to_hardware};

@@ -4,15 +4,16 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use bessemer_domain::State;
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::boot::queries::boot_mode;
 use bessemer_domain::model::ids::{ConductorId, NodeId};
-use bessemer_domain::model::node::{HardwareType, PowerState};
-use bessemer_domain::queries::boot_mode;
+use bessemer_domain::node::HardwareType;
 use bessemer_hardware::fake::{AgentRunner, Fake};
 use bessemer_hardware::ipmi::Ipmi;
 use bessemer_hardware::redfish::{Redfish, Timeouts};
 use bessemer_hardware::{Bmc, HardwareError, manual};
-
-use bessemer_secrets::{self as secrets, KeyRing};
+use bessemer_secrets as secrets;
+use bessemer_secrets::KeyRing;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

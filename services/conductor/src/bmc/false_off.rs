@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::{HardwareType, Node, PowerState, ProvisionState};
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::node::{HardwareType, Node, ProvisionState};
 use bessemer_hardware::{Bmc, HardwareError};
 use tokio::time::Instant;
 

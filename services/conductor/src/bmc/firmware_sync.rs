@@ -4,14 +4,15 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
+use bessemer_domain::firmware::{Firmware, FirmwareComponent};
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{
-    Firmware, FirmwareComponent, HardwareType, JsonMap, Node, ProvisionState,
-};
-use bessemer_domain::model::site::settings::FIRMWARE_INTERVAL;
+use bessemer_domain::node::{HardwareType, Node, ProvisionState};
 use bessemer_domain::process::firmware_sync::{confirms, is_due};
+use bessemer_domain::site::settings::FIRMWARE_INTERVAL;
 use bessemer_domain::{CommandBody, RequestError};
-use bessemer_hardware::{self as hardware, Component, HardwareError, Role};
+use bessemer_hardware as hardware;
+use bessemer_hardware::{Component, HardwareError, Role};
 use bessemer_runtime::chain;
 use bessemer_wire::redact;
 use futures::FutureExt;

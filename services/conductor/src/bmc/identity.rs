@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use bessemer_domain::machine::rules::identity::completed_identity;
-use bessemer_domain::machine::rules::identity::{describe_change, describe_unknown};
+use bessemer_domain::identity::rules::{completed_identity, describe_change, describe_unknown};
+use bessemer_domain::identity::{Likeness, SystemIdentity, likeness};
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::likeness;
-use bessemer_domain::model::node::{Likeness, SystemIdentity};
-use bessemer_domain::model::observation::Observation;
+use bessemer_domain::node::observation::Observation;
 use bessemer_hardware::{Bmc, HardwareError, SystemInfo};
 use futures::future::BoxFuture;
 

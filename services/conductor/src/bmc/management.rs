@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use bessemer_domain::bmc::{IndicatorState, ManagementChange, ManagementRequest};
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{IndicatorState, ManagementChange, ManagementRequest};
 use bessemer_hardware::{FirmwareChange, Indicator};
 use bessemer_image::permit::masked;
 use bessemer_runtime::chain;

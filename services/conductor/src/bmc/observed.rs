@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Node, NodeSpec};
+use bessemer_domain::node::{Node, NodeSpec};
 use bessemer_proto::v1::NodeProbe;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};

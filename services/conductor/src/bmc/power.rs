@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_domain::bmc::{BootOnce, PowerState, PowerTarget};
+use bessemer_domain::deployment::DeployInterface;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{
-    BootOnce, DeployInterface, PowerState, PowerTarget, ProvisionState, StepStatus,
-};
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::plan::StepStatus;
 use bessemer_domain::{CommandBody, Timestamp};
 use bessemer_hardware::{BootDevice, Scope};
 use bessemer_runtime::chain;

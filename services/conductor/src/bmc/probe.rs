@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::JsonMap;
 use bessemer_hardware::HardwareError;
 use bessemer_hardware::redfish::{Finding, Machine, Redfish};
 use bessemer_proto::v1::{BmcOperation, BmcSystem, ProbeBmcRequest, ProbeBmcResponse};

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::Node;
+use bessemer_domain::node::Node;
 use bessemer_hardware::HardwareError;
 
 /// After this time the login is tried again, since it may have been repaired in the BMC.

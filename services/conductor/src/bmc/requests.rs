@@ -4,16 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::{JsonMap, Node};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::Node;
 use bessemer_hardware::Subscriptions;
 use bessemer_hardware::redfish::{Redfish, Timeouts};
 use bessemer_proto::v1::conductor_bmc_service_server::ConductorBmcService;
 use bessemer_proto::v1::{
-    CallVendorMethodRequest, CallVendorMethodResponse, GetNodeHealthRequest, IdentifyRequest,
-    IdentifyResponse, NodeHealth, ProbeBmcRequest, ProbeBmcResponse,
-};
-use bessemer_proto::v1::{
-    DescribeVifRequest, DescribeVifResponse, ProbeObservedNodesRequest, ProbeObservedNodesResponse,
+    CallVendorMethodRequest, CallVendorMethodResponse, DescribeVifRequest, DescribeVifResponse,
+    GetNodeHealthRequest, IdentifyRequest, IdentifyResponse, NodeHealth, ProbeBmcRequest,
+    ProbeBmcResponse, ProbeObservedNodesRequest, ProbeObservedNodesResponse,
     RefreshFirmwareRequest, RefreshFirmwareResponse,
 };
 use bessemer_runtime::{chain, deadline};

@@ -4,9 +4,10 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bessemer_domain::State;
+use bessemer_domain::bmc::{self, PowerState};
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Node, Plan, PowerState, ProvisionState};
-use bessemer_domain::queries::shutdown;
+use bessemer_domain::node::{Node, ProvisionState};
+use bessemer_domain::plan::Plan;
 use bessemer_runtime::chain;
 use tokio::time::{Instant, sleep};
 
@@ -58,7 +59,7 @@ impl Stop {
 
     /// Asks if the machine runs a deployed system of which a disk outlives the node's operation.
     pub(crate) fn for_operation(state: &State, node: &Node) -> Self {
-        if shutdown::is_needed(state, node) {
+        if bmc::queries::is_needed(state, node) {
             Self::patient(state, node)
         } else {
             Self::immediate(node)

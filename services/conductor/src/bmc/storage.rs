@@ -1,9 +1,11 @@
 //! The BMC's drives and volumes, as the core's rules take them.
 
+use bessemer_domain::disk::DiskPolicy;
+use bessemer_domain::disk::survey::{ListedMedium, MediumKind, Survey, protection};
+use bessemer_domain::inspection::Disk;
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::node::{Disk, DiskPolicy};
-use bessemer_domain::model::survey::{ListedMedium, MediumKind, Survey, protection};
-use bessemer_hardware::{self as hardware, Condition, StorageListing, Volume};
+use bessemer_hardware as hardware;
+use bessemer_hardware::{Condition, StorageListing, Volume};
 
 /// The disks that a change of volumes must preserve.
 #[derive(Debug)]

@@ -16,6 +16,7 @@ use bessemer_runtime::contacts::Contact;
 use tokio::time::Instant;
 
 use self::contacts::RemoteBoot;
+
 pub(crate) use self::downloads::{Served, observe_downloads};
 pub(crate) use self::evidence::{Evidence, Route, is_self_test};
 pub(crate) use self::installers::Heard;

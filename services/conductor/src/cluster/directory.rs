@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::State;
+use bessemer_domain::boot::url_secrets::UrlSecrets;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::Node;
-use bessemer_domain::model::site::settings;
-use bessemer_domain::model::url_secrets::UrlSecrets;
-use bessemer_domain::queries::lookup;
+use bessemer_domain::node::Node;
+use bessemer_domain::site::settings;
+use bessemer_domain::{State, identity};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{FindNodeRequest, FindNodeResponse, SourceAccess};
 use http::StatusCode;
@@ -69,7 +68,7 @@ impl Directory {
         addresses: Vec<String>,
     ) -> Result<Option<Found>, Unavailable> {
         let request = FindNodeRequest { mac_addresses: addresses.clone(), ..Default::default() };
-        self.find(|state| lookup::by_address(state, &addresses).cloned(), request).await
+        self.find(|state| identity::queries::by_address(state, &addresses).cloned(), request).await
     }
 
     /// Whether a UEFI HTTP client that no port identifies gets the deploy ramdisk.

@@ -4,17 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_access::ClusterChannel as Channel;
+use bessemer_domain::conductor::queries::Follower;
 use bessemer_domain::machine::Change;
+use bessemer_domain::plan::queries::{Touched, touched};
 use bessemer_domain::process::outbox::Notice;
-use bessemer_domain::queries::effects::{Touched, touched};
-use bessemer_domain::queries::share::Follower;
 use bessemer_domain::{EventHash, FeatureLevel, Revision, SealedEvent, State, Subject, Tip};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{Event, FollowShareRequest, ShareTip, ShareUpdate};
 use bessemer_wire::to_status;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
-
 use tonic::{Code, Status, Streaming};
 
 use super::opened::OpenedNodes;

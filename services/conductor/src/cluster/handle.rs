@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
-use bessemer_domain::model::observation::Observation;
+use bessemer_domain::node::observation::Observation;
 use bessemer_domain::process::lease::OwnLease;
 use bessemer_domain::{CommandBody, Outcome, RequestError, Timestamp};
 use tokio::sync::watch;

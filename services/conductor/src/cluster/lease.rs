@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bessemer_access::ClusterChannel as Channel;
-use bessemer_domain::State;
-use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::conductor::Registration;
+use bessemer_domain::order::queries::readiness::Ramdisks;
 use bessemer_domain::process::lease::{OwnLease, RegistrationStatus};
-use bessemer_domain::queries::readiness::Ramdisks;
-use bessemer_domain::{CommandBody, FeatureLevel};
+use bessemer_domain::{CommandBody, FeatureLevel, State};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{ConductorCondition, HeartbeatRequest};
 use bessemer_runtime::tls::Transport;

@@ -1,8 +1,8 @@
 //! This conductor's share of the replicated state.
 
+use bessemer_domain::boot::url_secrets::UrlSecrets;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::secret::Private;
-use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::{Revision, State};
 use bessemer_secrets::{KeyRing, NotOpened, open_text};
 use tokio::sync::watch;

@@ -1,8 +1,10 @@
 //! The files of a `ramdisk` deployment, and the URLs from which a machine gets them.
 
+use bessemer_domain::boot::BootInterface;
+use bessemer_domain::boot::url_secrets::{Purpose, UrlSecrets};
+use bessemer_domain::deployment::{Deployment, DeploymentSpec};
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{BootInterface, Deployment, DeploymentSpec, Node};
-use bessemer_domain::model::url_secrets::{Purpose, UrlSecrets};
+use bessemer_domain::node::Node;
 
 /// A file that a machine boots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -9,17 +9,16 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::routing::post;
 use bessemer_configdrive::Files;
 use bessemer_domain::CommandBody;
+use bessemer_domain::boot::url_secrets::{Purpose, UrlSecrets};
 use bessemer_domain::model::ids::{CommandId, NodeId};
-use bessemer_domain::model::node::Node;
-use bessemer_domain::model::url_secrets::{Purpose, UrlSecrets};
+use bessemer_domain::node::Node;
 use bessemer_runtime::tls::Peer;
 use http::StatusCode;
 
 use super::drive_error::DriveError;
 use super::vendor_data;
-use crate::cluster::Found;
 use crate::cluster::replica::Replica;
-use crate::cluster::{Cluster, Directory};
+use crate::cluster::{Cluster, Directory, Found};
 
 /// The system retries after its own timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -14,9 +14,11 @@ use axum::routing::get;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_configdrive::{ConfigDrive as Documents, Files, META_DATA, build_volume};
+use bessemer_domain::boot::url_secrets::{Purpose, UrlSecrets};
+use bessemer_domain::deployment::ConfigDrive;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::{CommandId, NodeId};
-use bessemer_domain::model::node::{ConfigDrive, JsonMap, Node};
-use bessemer_domain::model::url_secrets::{Purpose, UrlSecrets};
+use bessemer_domain::node::Node;
 use bessemer_secrets::{KeyRing, opened_drive};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -24,10 +26,8 @@ use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 
 use super::drive_error::DriveError;
-use crate::cluster::Directory;
-use crate::cluster::Found;
-use crate::http::boot_report;
-use crate::http::ranges;
+use crate::cluster::{Directory, Found};
+use crate::http::{boot_report, ranges};
 
 /// The path of the config drive of a node's deployment. Older iDRACs accept only `.img` for a USB
 /// stick.
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn a_given_file_is_in_every_metadata_version() {
-        let file = bessemer_domain::model::node::ConfigDriveFile {
+        let file = bessemer_domain::deployment::ConfigDriveFile {
             paths: vec!["openstack/latest/vendor_data2.json".to_owned()],
             file_content: BASE64.encode("{}"),
         };

@@ -5,11 +5,11 @@ use axum::extract::{Path, State};
 use axum::routing::post;
 use bessemer_configdrive::Files;
 use bessemer_domain::CommandBody;
+use bessemer_domain::boot::kexec::KexecPhase;
+use bessemer_domain::boot::url_secrets::Purpose;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::kexec::KexecPhase;
-use bessemer_domain::model::node::Node;
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::url_secrets::Purpose;
+use bessemer_domain::node::Node;
+use bessemer_domain::node::observation::Observation;
 use http::StatusCode;
 
 use super::boot_report::{conductor_urls, script_with, status_of};

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bessemer_domain::Timestamp;
 use bessemer_domain::model::ids::{NodeId, PlanId};
-use bessemer_domain::model::node::Node;
+use bessemer_domain::node::Node;
 use bessemer_hardware::Exchange;
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::AgentLogLine;
@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::index::{Index, Key};
 use self::lines::Line;
+
 pub(crate) use self::lines::Source;
 use crate::cluster::replica::Replica;
 use crate::config::LogsConfig;

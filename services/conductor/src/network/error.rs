@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use bessemer_access::keystone::LoginError;
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::network::Binding;
+use bessemer_domain::network::Binding;
 use bessemer_domain::{Reason, RequestError};
 use bessemer_runtime::chain;
 use bessemer_runtime::config::ConfigError;

@@ -6,13 +6,14 @@ mod logins;
 mod neutron;
 mod switch_service;
 
-use bessemer_domain::machine::rules::network::service_url;
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::network::{Backend, Binding};
-use bessemer_domain::model::node::Node;
+use bessemer_domain::network::rules::service_url;
+use bessemer_domain::network::{Backend, Binding};
+use bessemer_domain::node::Node;
 use bessemer_domain::{Reason, State};
 
 use self::endpoint::InFlight;
+
 pub(crate) use self::error::{NetworkError, Retry};
 pub(crate) use self::logins::check_logins;
 pub(crate) use self::neutron::Neutron;

@@ -1,7 +1,7 @@
 //! The JSON-RPC client of `ironic-networking`, or of a service with the same methods.
 
-use bessemer_domain::model::network::{Binding, Link, Mode, Switchport};
-use bessemer_domain::model::site::settings::CALLS_PER_SWITCH;
+use bessemer_domain::network::{Binding, Link, Mode, Switchport};
+use bessemer_domain::site::settings::CALLS_PER_SWITCH;
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 

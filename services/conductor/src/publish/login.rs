@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use async_nats::ConnectOptions;
-use bessemer_domain::model::site::settings::without_login;
+use bessemer_domain::site::settings::without_login;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 

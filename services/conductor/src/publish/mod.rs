@@ -15,14 +15,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::Revision;
-use bessemer_domain::model::conductor::PublishTarget;
+use bessemer_domain::conductor::PublishTarget;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::process::outbox::{self, Backlog, Cursor, Next, Notice};
-use bessemer_domain::{CommandBody, Event, EventRecord, SealedEvent, State, Subject, Timestamp};
+use bessemer_domain::{
+    CommandBody, Event, EventRecord, Revision, SealedEvent, State, Subject, Timestamp,
+};
 use bessemer_runtime::chain;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
+use stream::{EventStream, Message, PublishError};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -30,10 +33,6 @@ use crate::cluster::replica::Replica;
 use crate::cluster::{Cluster, Members};
 use crate::config::NatsConfig;
 use crate::metrics::Metrics;
-use stream::{EventStream, PublishError};
-
-use futures::future::BoxFuture;
-use stream::Message;
 
 /// Subjects published at once. JetStream answers in well under a millisecond; 32 in flight keep it
 /// busy.

@@ -14,8 +14,7 @@ use bessemer_domain::process::outbox::{
     Acknowledgement, CURSOR_PREFIX, CURSOR_STREAM, Cursor, LIMIT_MARGIN_BYTES, LIMITED_DESCRIPTION,
     SEQUENCE_HEADER, STREAM,
 };
-use bessemer_domain::{FeatureLevel, Revision};
-use bessemer_domain::{SealedEvent, Subject, Timestamp};
+use bessemer_domain::{FeatureLevel, Revision, SealedEvent, Subject, Timestamp};
 use bessemer_proto::v1::Event;
 use bessemer_wire::time;
 use bytes::Bytes;

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use bessemer_domain::State;
-use bessemer_domain::model::conductor::PublishTarget;
+use bessemer_domain::conductor::PublishTarget;
 use bessemer_domain::model::ids::ConductorId;
-use bessemer_domain::model::site::{HostState, Service, ports, settings};
+use bessemer_domain::site::{HostState, Service, ports, settings};
 
 use crate::config::NatsConfig;
 

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::bmc::PowerTarget;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Node, PowerTarget, Step};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::queries::effects::Effect;
+use bessemer_domain::node::Node;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::plan::Step;
+use bessemer_domain::plan::queries::Effect;
 
 use crate::bmc::management;
 use crate::bmc::power::{self, PowerControl};

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::Step;
+use bessemer_domain::plan::Step;
+use bessemer_domain::plan::queries::{Effect, Touched};
 use bessemer_domain::process::admission::{ConcurrencyLimits, QueuePosition};
 use bessemer_domain::process::task::task_id;
 use bessemer_domain::process::workload::{RunId, UnwantedTask, Workload};
-use bessemer_domain::queries::effects::{Effect, Touched};
 use bessemer_proto::v1::{Progress, Turn};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

@@ -11,12 +11,12 @@ use std::sync::Arc;
 
 use bessemer_access::Guard;
 use bessemer_domain::State;
-use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::conductor::Registration;
+use bessemer_domain::conductor::queries::Follower;
+use bessemer_domain::identity::Architecture;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
-use bessemer_domain::model::node::Architecture;
+use bessemer_domain::order::queries::readiness::Ramdisks;
 use bessemer_domain::process::lease::OwnLease;
-use bessemer_domain::queries::readiness::Ramdisks;
-use bessemer_domain::queries::share::Follower;
 use bessemer_hardware::fake::AgentRunner;
 use bessemer_hardware::redfish::Redfish;
 use bessemer_image::permit::PermitKey;

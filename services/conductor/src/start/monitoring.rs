@@ -36,7 +36,7 @@ pub(crate) fn monitor(
         registry,
         refresh: Box::new(move || {
             let (state, id) = (asked.replica.state(), &asked.own.id);
-            let count = |held: &dyn Fn(&bessemer_domain::model::node::Node) -> bool| {
+            let count = |held: &dyn Fn(&bessemer_domain::node::Node) -> bool| {
                 let held = state.nodes().filter(|node| held(node)).count();
                 i64::try_from(held).unwrap_or(i64::MAX)
             };

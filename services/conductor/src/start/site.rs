@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_access::{Guard, SiteRules};
 use bessemer_domain::State;
-use bessemer_domain::model::site::{Credential, ports, settings};
+use bessemer_domain::site::{Credential, ports, settings};
 use bessemer_runtime::telemetry;
 use bessemer_secrets::KeyRing;
 

@@ -2,16 +2,17 @@
 
 use bessemer_configdrive::{Files, build_volume};
 use bessemer_domain::Reason;
-use bessemer_domain::model::kexec::KexecPhase;
-use bessemer_domain::model::node::{Node, StepResult};
+use bessemer_domain::boot::kexec::KexecPhase;
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::StepResult;
 use bessemer_proto::v1::WriteConfigDriveTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_secrets::{KeyRing, opened_drive};
 
-use super::agent_task;
-use super::context::{Context, deployment_of, node_of};
-use super::job::{Failure, Job};
+use super::agent::agent_task;
+use super::common::context::{Context, deployment_of, node_of};
+use super::common::job::{Failure, Job};
 use crate::http::boot_report::report_urls;
 use crate::http::config_drives::{config_drive_files, config_drive_iso, encoded_config_drive};
 use crate::http::drive_error::DriveError;
@@ -32,7 +33,7 @@ pub(super) async fn write(
     };
     match agent_task::perform(context, job, resume, Task::WriteConfigDrive(task)).await? {
         Some(TaskResult::ConfigDrive(report)) if report.device.is_empty() => {
-            super::read_back::not_verified(
+            super::common::read_back::not_verified(
                 context,
                 job,
                 "the agent does not report the config drive",

@@ -1,18 +1,20 @@
 //! Inspection: collects data from the BMC and the agent, and applies hooks and inspection rules.
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::ids::PortId;
-use bessemer_domain::model::inspection::findings_with;
-use bessemer_domain::model::node::{
-    Firmware, Inspected, InterfaceDetails, Inventory, InventoryDetails, JsonMap, NetworkInterface,
-    StepResult,
+use bessemer_domain::firmware::Firmware;
+use bessemer_domain::inspection::queries::plugin_data;
+use bessemer_domain::inspection::{
+    InterfaceDetails, Inventory, InventoryDetails, NetworkInterface, findings_with,
 };
-use bessemer_domain::queries::inspection::plugin_data;
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::model::ids::PortId;
+use bessemer_domain::plan::{Inspected, StepResult};
 use uuid::Uuid;
 
-use super::context::{Context, bmc, node_of};
-use super::job::{Failure, Job};
-use super::{firmware, machine, prepare_agent};
+use super::common::context::{Context, bmc, node_of};
+use super::common::job::{Failure, Job};
+use super::common::machine;
+use super::{firmware, prepare_agent};
 use crate::bmc::storage::disk_of;
 
 /// Boots the agent, and applies the rules that exist when it calls back.
@@ -40,7 +42,7 @@ pub(super) async fn out_of_band(context: &Context, job: &Job) -> Result<StepResu
         let count = errors.len();
         let note =
             format!("the inventory is partial, without {count} of the BMC's resources: {first}");
-        super::read_back::note(context, job, note).await?;
+        super::common::read_back::note(context, job, note).await?;
     }
     machine::observe(context, job).await?;
     machine::record_summary(context, job, found.summary.clone()).await?;

@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::network::{Binding, Move, Network};
-use bessemer_domain::model::node::{Node, PlanKind, StepResult};
-use bessemer_domain::model::observation::Observation;
+use bessemer_domain::network::{Binding, Move, Network};
+use bessemer_domain::node::Node;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::plan::{PlanKind, StepResult};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::context::{Context, node_of, observe};
-use super::job::{AttemptError, Failure, Job};
-use super::{hardware, read_back};
+use super::boot::hardware;
+use super::common::context::{Context, node_of, observe};
+use super::common::job::{AttemptError, Failure, Job};
+use super::common::read_back;
 use crate::bmc::boot_source::base_url;
 use crate::http::network_boot::dhcp;
 use crate::network::{Call, NetworkError, Retry};

@@ -1,10 +1,13 @@
 //! Steps that the agent's plug-ins implement.
 
-use bessemer_domain::model::node::{
-    AGENT_PRIORITIES, ConfigDrive, DeployInterface, JsonMap, Node, Plan, PlanKind, RequestedStep,
-    STEP_ARGS_BYTES_MAX, StepResult, StepStatus, check_offered,
+use bessemer_domain::agent::check_offered;
+use bessemer_domain::deployment::{ConfigDrive, DeployInterface};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::queries::begun;
+use bessemer_domain::plan::{
+    AGENT_PRIORITIES, Plan, PlanKind, RequestedStep, STEP_ARGS_BYTES_MAX, StepResult, StepStatus,
 };
-use bessemer_domain::queries::effects::begun;
 use bessemer_domain::{CommandBody, Reason};
 use bessemer_proto::v1::PluginTask;
 use bessemer_proto::v1::start_task::Task;
@@ -12,10 +15,11 @@ use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_secrets::{Section, opened_step};
 use serde_json::{Value, json};
 
-use super::agent_task::{follow, start, unexpected};
-use super::context::{Context, deploy_plan, node_of, values_of};
-use super::job::{Failure, Job};
-use super::{boot_agent, config_drive, playbook};
+use super::agent::agent_task::{follow, start, unexpected};
+use super::agent::boot_agent;
+use super::common::context::{Context, deploy_plan, node_of, values_of};
+use super::common::job::{Failure, Job};
+use super::{config_drive, playbook};
 use crate::agent::sessions::Session;
 
 /// Checks that the agent offers the plan's steps as requested.

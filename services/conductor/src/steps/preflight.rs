@@ -3,18 +3,22 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
+use bessemer_domain::boot::BootRequest;
+use bessemer_domain::deployment::{DeployInterface, ImageDownloadSource};
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::node::{
-    BootRequest, DeployInterface, ImageDownloadSource, Node, PlanKind, Step, StepStatus,
-};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::queries::readiness;
+use bessemer_domain::node::Node;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::order::queries::readiness;
+use bessemer_domain::plan::{PlanKind, Step, StepStatus};
 use tokio::time::timeout;
 
-use super::context::observe;
-use super::context::{Context, bmc, deploy_plan, node_if, read};
-use super::job::{Failure, Job};
-use super::{boot_mode, config_drive, image, machine, playbook, ramdisk, vacancy};
+use super::agent::vacancy;
+use super::boot::boot_mode;
+use super::common::context::{Context, bmc, deploy_plan, node_if, observe, read};
+use super::common::job::{Failure, Job};
+use super::common::machine;
+use super::deployment::{image, ramdisk};
+use super::{config_drive, playbook};
 use crate::bmc::gate::boot_mode_from_hardware;
 use crate::http::boot_media::Boot;
 use crate::http::boot_part::Part;
@@ -60,7 +64,7 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
     };
     playbook::clean::offered(context, &node)?;
     super::network::check(context, job, &node).await?;
-    super::first_boot::check(context, job, &node).await?;
+    super::deployment::first_boot::check(context, job, &node).await?;
     check_secure_boot(context, job, &node).await?;
     timeout(SOURCES_TIMEOUT, check_sources(context, job, &node)).await.unwrap_or_else(|_| {
         let last =
@@ -188,7 +192,7 @@ pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Fa
         }
         vacancy::check_power(context, job).await
     };
-    super::deadline::within(context, job, job.step.limit(), Box::pin(confirmed))
+    super::common::deadline::within(context, job, job.step.limit(), Box::pin(confirmed))
         .await
         .unwrap_or_else(|| {
             let last = job.last_error().unwrap_or_default();

@@ -1,14 +1,16 @@
 //! The steps that start the agent for a plan.
 
-use bessemer_domain::model::node::{Step, StepResult};
+use bessemer_domain::plan::{Step, StepResult};
 
-use super::boot_agent::{RETURN_LIMIT, booted, connected};
-use super::context::{Context, bmc, node_of, read};
-use super::job::{AttemptError, Failure, Job};
-use super::{
-    before_erase, boot_check, boot_mode, boot_settings, checkpoint, disks, machine, plugin,
-    standby, vacancy,
-};
+use super::agent::boot_agent::{RETURN_LIMIT, booted, connected};
+use super::agent::{standby, vacancy};
+use super::boot::{boot_check, boot_mode, boot_settings};
+use super::common::context::{Context, bmc, node_of, read};
+use super::common::job::{AttemptError, Failure, Job};
+use super::common::{checkpoint, machine};
+use super::deployment::before_erase;
+use super::disk::disks;
+use super::plugin;
 use crate::bmc::identity::BmcError;
 
 /// Boots the agent, unless one is on standby or reconnects after a takeover. Fails before anything

@@ -2,9 +2,11 @@
 
 use bessemer_hardware::StagedTask;
 
-use super::context::{Context, bmc, node_of};
-use super::job::{AttemptError, Failure, Job};
-use super::{boot_agent, boot_wait, universal};
+use super::agent::boot_agent;
+use super::boot::boot_wait;
+use super::common::context::{Context, bmc, node_of};
+use super::common::job::{AttemptError, Failure, Job};
+use super::universal;
 use crate::bmc::gate::Bmc;
 
 /// Restarts the machine, and waits for the staged tasks and for the agent if one is to run.

@@ -1,22 +1,25 @@
 //! Runs one step, and reports its start and its result.
 
-use bessemer_domain::model::node::{StepReport, StepResult};
-use bessemer_domain::queries::effects::Begun;
+use bessemer_domain::plan::queries::Begun;
+use bessemer_domain::plan::{Step, StepReport, StepResult};
 use bessemer_domain::{CommandBody, Reason, RequestError};
 use bessemer_image::permit::masked;
-use bessemer_runtime::trace::{self};
+use bessemer_runtime::trace;
 use tracing::Instrument;
 
-use super::context::{Context, begun_here, node_of, read};
-use super::image_request::with_login_explained;
-use super::job::{Failure, Job};
+use super::agent::{agent_task, rescue, standby};
+use super::boot::image_request::with_login_explained;
+use super::boot::{hardware, system_boot};
+use super::common::context::{Context, begun_here, node_of, read};
+use super::common::deadline;
+use super::common::job::{Failure, Job};
+use super::deployment::{container, first_boot, image, installer, kexec, ramdisk, root_disk};
+use super::disk::{erase, raid, survey, volumes};
 use super::{
-    agent_task, config_drive, container, deadline, erase, firmware, first_boot, hardware, image,
-    inspection, installer, kexec, network, playbook, plugin, preflight, prepare_agent, raid,
-    ramdisk, rescue, root_disk, standby, survey, system_boot, universal, verify, volumes,
+    config_drive, firmware, inspection, network, playbook, plugin, preflight, prepare_agent,
+    universal, verify,
 };
 use crate::retry::RETRY_PAUSE;
-use bessemer_domain::model::node::Step;
 
 /// Runs a step within the plan's trace.
 pub(crate) async fn run(context: &Context, job: &Job) {
@@ -122,7 +125,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
     let is_simulated = context.cluster.replica.look(|state| {
         state.node(job.node).is_some_and(|node| {
             node.plan.as_ref().is_some_and(|plan| {
-                bessemer_domain::queries::readiness::is_simulated(state, node, plan.kind)
+                bessemer_domain::order::queries::readiness::is_simulated(state, node, plan.kind)
             })
         })
     });

@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use bessemer_domain::Timestamp;
-use bessemer_domain::model::node::{Node, PowerState, RequestedStep, StepResult, StepStatus};
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::{RequestedStep, StepResult, StepStatus};
 
-use super::context::{Context, bmc, node_of};
-use super::job::{Failure, Job};
-use super::{boot_agent, checkpoint, hardware};
+use super::agent::boot_agent;
+use super::boot::hardware;
+use super::common::checkpoint;
+use super::common::context::{Context, bmc, node_of};
+use super::common::job::{Failure, Job};
 use crate::bmc::boot_source::renew_boot_source;
 
 /// Powers the machine on: into the agent if one is expected, and otherwise from its boot device.

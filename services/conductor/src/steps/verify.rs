@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::{PlanKind, PowerState, StepResult};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::survey::{Source, Survey};
-use bessemer_domain::queries::disks::last_survey;
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::disk::queries::last_survey;
+use bessemer_domain::disk::survey::{Source, Survey};
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::plan::{PlanKind, StepResult};
 use tokio::time::{Instant, timeout_at};
 
-use super::context::{Context, bmc, node_of, observe, read};
-use super::job::{Failure, Job};
-use super::{bmc_media, deadline, firmware, machine, standby};
+use super::agent::standby;
+use super::common::context::{Context, bmc, node_of, observe, read};
+use super::common::job::{Failure, Job};
+use super::common::{bmc_media, deadline, machine};
+use super::firmware;
 
 /// The time that is kept free to report the end of a step.
 const REPORT_MARGIN: Duration = Duration::from_secs(10);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use bessemer_domain::model::site::ports;
+use bessemer_domain::site::ports;
 use uuid::Uuid;
 
 use super::config::ServiceConfig;

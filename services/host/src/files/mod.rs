@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bessemer_client::Client;
-use bessemer_domain::model::site::ports;
+use bessemer_domain::site::ports;
 use bessemer_runtime::tls;
 use uuid::Uuid;
 

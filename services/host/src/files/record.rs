@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use bessemer_domain::model::site::{Credential, Rotation};
+use bessemer_domain::site::{Credential, Rotation};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

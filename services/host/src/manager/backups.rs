@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use bessemer_domain::model::site::settings;
+use bessemer_domain::site::settings;
 use bessemer_proto::v1;
 use bessemer_runtime::clock;
 use bessemer_runtime::disk::Space;

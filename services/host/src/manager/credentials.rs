@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bessemer_domain::model::site::{Credential, Rotation};
+use bessemer_domain::site::{Credential, Rotation};
 use bessemer_proto::{message, v1};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;

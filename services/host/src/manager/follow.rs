@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bessemer_domain::model::site::{Credential, Site, settings};
+use bessemer_domain::site::{Credential, Site, settings};
 use bessemer_proto::{message, v1};
 use tokio::time::sleep;
 

@@ -9,11 +9,11 @@ use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 use super::Manager;
+use crate::Error;
 use crate::certificates::{self, Renew};
 use crate::checks::CheckError;
 use crate::files::{Service, Snapshot, secrets};
-use crate::plan::View;
-use crate::{Error, plan};
+use crate::plan::{self, View};
 
 const INTERVAL: Duration = Duration::from_secs(3);
 

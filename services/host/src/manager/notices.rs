@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bessemer_domain::model::site::{Credential, ports};
+use bessemer_domain::site::{Credential, ports};
 use bessemer_proto::v1::cluster_service_client::ClusterServiceClient;
 use bessemer_proto::v1::host_service_client::HostServiceClient;
 use bessemer_proto::{CLUSTER_METADATA, message, v1};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_access::Role;
-use bessemer_domain::model::site::Host;
+use bessemer_domain::site::Host;
 use bessemer_proto::v1;
 use futures::future::join_all;
 use tokio::time::sleep;

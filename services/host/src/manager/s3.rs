@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use bessemer_domain::model::site::settings;
+use bessemer_domain::site::settings;
 use bessemer_runtime::proxy::{Proxy, ProxyChoice};
 use bessemer_runtime::site_files::SiteFiles;
 use md5::{Digest, Md5};

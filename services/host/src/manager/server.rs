@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bessemer_access::GuardLayer;
-use bessemer_domain::model::site::{Credential, Host, Phase, ports};
+use bessemer_domain::site::{Credential, Host, Phase, ports};
 use bessemer_proto::v1::host_service_client::HostServiceClient;
 use bessemer_proto::v1::host_service_server::{HostService, HostServiceServer};
 use bessemer_proto::{FILE_METADATA, message, v1};
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{Peer, Transport};
+use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataValue;
 use tonic::service::Routes;
@@ -19,15 +20,12 @@ use tonic::{Request, Response, Status};
 use tower::Layer;
 
 use super::{Manager, check_network_boot, credentials, follow, nats};
-use crate::Error;
-use crate::files::Service;
 use crate::files::record::to_json;
 use crate::files::secrets::Secrets;
-use crate::files::url;
+use crate::files::{Service, url};
 use crate::plan::View;
 use crate::plan::retirement::{self, Notice, Refusal};
-use crate::systemd;
-use tokio::task::block_in_place;
+use crate::{Error, systemd};
 
 /// Shorter than the member's timeout, after which this host would count as down.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);

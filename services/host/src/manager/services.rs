@@ -10,8 +10,8 @@ use super::daemon::Daemon;
 use super::{INTERVAL, Manager};
 use crate::Error;
 use crate::files::HostDirs;
-use crate::plan::dnsmasq::Unservable;
-use crate::plan::{DaemonPlan, dnsmasq, nats};
+use crate::plan::dnsmasq::{self, Unservable};
+use crate::plan::{DaemonPlan, nats};
 
 /// The names of the services in a host's status.
 pub const NATS: &str = "nats";

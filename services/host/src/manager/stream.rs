@@ -11,10 +11,10 @@ use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::response::Response;
 use async_nats::jetstream::stream::{Config, DiscardPolicy, RawMessageErrorKind, Stream};
 use async_nats::jetstream::{self, Context};
-use bessemer_domain::model::site::settings;
 use bessemer_domain::process::outbox::{
     CURSOR_PREFIX, CURSOR_STREAM, LIMITED_DESCRIPTION, SEQUENCE_HEADER, STREAM,
 };
+use bessemer_domain::site::settings;
 use bessemer_runtime::clock;
 use futures::{StreamExt, TryStreamExt};
 use serde::de::IgnoredAny;

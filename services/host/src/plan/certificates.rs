@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use bessemer_access::{Identity, Role};
-use bessemer_domain::model::site::Host;
+use bessemer_domain::site::Host;
 use bessemer_wire::quantity;
 
 use crate::Error;

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use bessemer_domain::model::site::{Service, Site, settings};
+use bessemer_domain::site::{Service, Site, settings};
 
 use super::{Action, DaemonPlan, View};
 use crate::Error;

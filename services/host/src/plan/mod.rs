@@ -16,7 +16,7 @@ pub mod watchdog;
 
 use std::path::PathBuf;
 
-use bessemer_domain::model::site::Site;
+use bessemer_domain::site::Site;
 
 use self::edit::Merge;
 use crate::Error;

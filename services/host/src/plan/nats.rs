@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use bessemer_domain::model::site::{Service, ports, settings};
+use bessemer_domain::site::{Service, ports, settings};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use bessemer_domain::model::site::HostState;
+use bessemer_domain::site::HostState;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};

@@ -1,7 +1,7 @@
 //! The changes of a host's files in each phase of a rotation.
 
 use bessemer_access::token_hash;
-use bessemer_domain::model::site::{Credential, Phase, Rotation, Site};
+use bessemer_domain::site::{Credential, Phase, Rotation, Site};
 use bessemer_runtime::site_files;
 use ring::hmac;
 

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use bessemer_domain::model::site::{self, ports};
+use bessemer_domain::site::{self, ports};
 use toml::Value;
 
 use crate::files::{HostDirs, Membership, Service, url};

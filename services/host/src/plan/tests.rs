@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bessemer_domain::model::site::Phase;
+use bessemer_domain::site::Phase;
 use serde_json::json;
 
 use super::*;

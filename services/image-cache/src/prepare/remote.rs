@@ -18,10 +18,9 @@ use bytes::{Bytes, BytesMut};
 use url::Url;
 
 use super::{Converted, Phase, Preparation, Staged};
-use crate::durable;
 use crate::error::PrepareError;
 use crate::fetch::{Body, Download, Spool};
-use crate::space;
+use crate::{durable, space};
 
 pub(super) async fn convert(
     preparation: &Arc<Preparation>,

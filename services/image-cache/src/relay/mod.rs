@@ -12,9 +12,9 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use bessemer_proto::message;
 use bessemer_proto::v1::image_relay_service_server::ImageRelayService;
-use bessemer_proto::v1::{RelayPeer, UpdateRelayMemberRequest, UpdateRelayMemberResponse};
-use bessemer_proto::{message, v1};
+use bessemer_proto::v1::{self, RelayPeer, UpdateRelayMemberRequest, UpdateRelayMemberResponse};
 use tonic::{Request, Response, Status};
 
 use self::chain::{Chain, Report};

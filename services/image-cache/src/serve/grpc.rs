@@ -24,7 +24,6 @@ use crate::access::Access;
 use crate::cache::Shared;
 use crate::catalogue::{Entry, NotEvicted};
 use crate::error::{ERROR_DOMAIN, PrepareError};
-
 use crate::metrics::Lookup;
 use crate::prepare::{Job, JobState, Joined, Outcome};
 use crate::registry::PullSecret;

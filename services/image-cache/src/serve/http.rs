@@ -5,7 +5,6 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
@@ -13,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bessemer_image::pack::ManifestDigest;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use super::frames::{OpenPack, View};
 use super::pace::paced;

@@ -1,8 +1,8 @@
 //! HTTP error responses, with a machine-readable reason and a message.
 
-use ::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bessemer_image::pack::ManifestDigest;
+use http::{HeaderValue, StatusCode, header};
 
 /// The `Retry-After` during a repair, which reads the source once and usually takes a few seconds.
 const RETRY_AFTER_SECONDS: u32 = 1;

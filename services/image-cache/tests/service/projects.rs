@@ -6,7 +6,6 @@ use std::io::Read;
 use bessemer_image_cache::{CredentialsConfig, S3Config};
 use bessemer_proto::{message, v1};
 use bytes::Bytes;
-
 use tonic::Status;
 
 use crate::client::{Cache, ask, spec};

@@ -21,11 +21,11 @@ use bessemer_proto::v1::{
 use bessemer_testkit::{Cluster, Options, deployment_of, digest_of_prefix};
 use clap::ValueEnum;
 use futures::StreamExt as _;
+use image::Image;
+use target::Disk;
 
 use crate::report::{Report, mebibytes, median};
 use crate::{disk, run};
-use image::Image;
-use target::Disk;
 
 /// How long the largest image may take to be prepared and written.
 const LARGE_LIMIT: Duration = Duration::from_secs(3600);

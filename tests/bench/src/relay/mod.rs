@@ -8,8 +8,9 @@ mod torrent;
 
 use std::time::Duration;
 
-use crate::report::{Report, mebibytes};
 use rack::{Case, Fault, Measured, Rack};
+
+use crate::report::{Report, mebibytes};
 
 /// The sizes and the links.
 #[derive(Debug, clap::Args)]

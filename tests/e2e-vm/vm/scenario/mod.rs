@@ -17,6 +17,7 @@ use clap::ValueEnum;
 
 use crate::Arguments;
 use crate::site::Site;
+
 pub(crate) use bootc::ContainerArguments;
 
 /// Booting an emulated processor is slow, especially on a busy computer.

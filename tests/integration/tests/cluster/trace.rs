@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bessemer_proto::v1::DeployNodeRequest;
 use bessemer_proto::v1::node_service_client::NodeServiceClient;
-use bessemer_testkit::verb;
-use bessemer_testkit::{Cluster, Options, Pki, wait_for};
+use bessemer_testkit::{Cluster, Options, Pki, verb, wait_for};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };

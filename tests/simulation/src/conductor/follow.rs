@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use bessemer_domain::plan::queries::{Touched, touched};
 use bessemer_domain::process::outbox::Notice;
-use bessemer_domain::queries::effects::{Touched, touched};
 use bessemer_domain::{SealedEvent, State, Tip};
 use futures::FutureExt;
 

@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::rules::rollout::DueCheck;
-use bessemer_domain::model::rollout::HealthCheckKind;
-use bessemer_domain::queries::rollout::due_checks;
+use bessemer_domain::rollout::HealthCheckKind;
+use bessemer_domain::rollout::queries::due_checks;
+use bessemer_domain::rollout::rules::DueCheck;
 
 use super::Conductor;
 

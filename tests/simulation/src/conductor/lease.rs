@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::conductor::Registration;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::process::lease::{OwnLease, RegistrationStatus};
 use futures::FutureExt;

@@ -13,9 +13,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
+use bessemer_domain::plan::queries::Touched;
 use bessemer_domain::process::lease::OwnLease;
 use bessemer_domain::process::outbox::Notice;
-use bessemer_domain::queries::effects::Touched;
 use bessemer_domain::{Accepted, Command, CommandBody, Outcome, RequestError, State, Timestamp};
 use futures::FutureExt;
 use futures::channel::oneshot;
@@ -29,6 +29,7 @@ use crate::raft::Entry;
 use crate::sabotage::Sabotage;
 use crate::sync::{Queue, Watch};
 use crate::world::{MEMBERS, World};
+
 pub(crate) use sessions::{Hello, ToAgent, ToConductor};
 
 /// Pause before the next member is tried.

@@ -4,12 +4,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::deployment::{Deployment, WriteReport};
+use bessemer_domain::inspection::Inventory;
 use bessemer_domain::model::ids::{NodeId, PlanId};
-use bessemer_domain::model::node::{
-    Deployment, Inventory, PowerState, Step, StepReport, StepResult, WriteReport,
-};
+use bessemer_domain::plan::queries::{Begun, begun};
+use bessemer_domain::plan::{Step, StepReport, StepResult};
 use bessemer_domain::process::task::{Start, task_id};
-use bessemer_domain::queries::effects::{Begun, begun};
 use bessemer_domain::{CommandBody, RequestError};
 use futures::future::Either;
 

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bessemer_domain::bmc::{PowerState, PowerTarget};
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{PowerState, PowerTarget, ProvisionState};
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::plan::queries::{Effect, Touched};
 use bessemer_domain::process::admission::ConcurrencyLimits;
 use bessemer_domain::process::task::task_id;
 use bessemer_domain::process::workload::{RunId, UnwantedTask, Workload};
-use bessemer_domain::queries::effects::{Effect, Touched};
 use bessemer_domain::{CommandBody, Timestamp};
 
 use super::Conductor;

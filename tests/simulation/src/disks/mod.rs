@@ -18,6 +18,7 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use self::machine::{Change, Machine};
+
 pub use self::orders::Rule;
 use self::orders::{Conductor, Order, Record};
 pub use self::world::{WORLDS, World};

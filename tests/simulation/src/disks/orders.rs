@@ -2,14 +2,14 @@
 
 use std::hash::{Hash, Hasher};
 
-use bessemer_domain::model::disks::Hints;
-use bessemer_domain::model::erasure::{Erasure, Medium, Outcome};
-use bessemer_domain::model::node::Disk;
-use bessemer_domain::model::survey::protection::on_controllers;
-use bessemer_domain::model::survey::{
+use bessemer_domain::disk::erasure::{Erasure, Medium, Outcome};
+use bessemer_domain::disk::selection::Hints;
+use bessemer_domain::disk::survey::protection::on_controllers;
+use bessemer_domain::disk::survey::{
     DiskRules, Fate, Home, KnownDisks, Place, PreviewedDisks, Purpose, Relocation, RootRequest,
     RootVolume, Shortfall, Work, Writer, account, plan, uncleaned,
 };
+use bessemer_domain::inspection::Disk;
 
 use super::State;
 use super::machine::{Content, DATA_VOLUME, Machine, Phase, ROOT_VOLUME};

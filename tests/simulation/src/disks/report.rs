@@ -1,9 +1,9 @@
 //! The machine as its agent and its BMC report it.
 
-use bessemer_domain::model::node::Disk;
-use bessemer_domain::model::survey::{
+use bessemer_domain::disk::survey::{
     Contents, ListedMedium, MediumKind, Source, Survey, SurveyedDisk,
 };
+use bessemer_domain::inspection::Disk;
 
 use super::machine::{BAYS, Content, DATA_VOLUME, Machine, ROOT_VOLUME};
 use super::world::{Bmc, SMALL, World};

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_domain::conductor::queries::{Follower, deltas, share};
 use bessemer_domain::machine::Change;
 use bessemer_domain::migrate::past::{self, Hashed, History};
 use bessemer_domain::model::ids::{NodeId, RestorationId};
-use bessemer_domain::queries::share::{Follower, deltas, share};
 use bessemer_domain::{EventRecord, SealedEvent, State, Subject};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -4,7 +4,7 @@
 //! Users rely on `active` to describe the machine, not only the ledger.
 
 use bessemer_domain::State;
-use bessemer_domain::model::node::ProvisionState;
+use bessemer_domain::node::ProvisionState;
 
 use super::{Verdict, Violation};
 use crate::image_cache::image_of;

@@ -16,10 +16,8 @@ pub(crate) mod waiting_is_explained;
 
 use std::cell::RefCell;
 
-use bessemer_domain::{Command, Outcome, SealedEvent};
-
-use crate::world::World;
 use allocations_are_whole::AllocationsAreWhole;
+use bessemer_domain::{Command, Outcome, SealedEvent};
 use copies_agree::CopiesAgree;
 use deployed_as_asked::DeployedAsAsked;
 use failures_have_a_cause::FailuresHaveACause;
@@ -32,6 +30,8 @@ use rollouts_in_bounds::RolloutsInBounds;
 use steps_once::StepsOnce;
 use stream_in_order::StreamInOrder;
 use waiting_is_explained::WaitingIsExplained;
+
+use crate::world::World;
 
 /// A command's position in the log: its entry, and its index in that entry.
 pub(crate) type LogPosition = (usize, usize);

@@ -7,8 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_domain::model::ids::{NodeId, PlanId, RolloutId};
-use bessemer_domain::model::rollout::{Rollout, RolloutOptions, Standing};
-use bessemer_domain::queries::rollout;
+use bessemer_domain::rollout::{self, Rollout, RolloutOptions, Standing};
 use bessemer_domain::{Event, SealedEvent, State, Subject};
 
 use super::{Verdict, Violation};
@@ -127,7 +126,7 @@ fn makes_progress(state: &State, rollout: &Rollout) -> Verdict {
         return broken(rollout, "cannot make progress");
     }
     let is_over = rollout.standing.is_final() && rollout.in_flight.is_empty();
-    let waits = rollout::waiting_on(state, rollout).filter(|waits| !waits.what.is_empty());
+    let waits = rollout::queries::waiting_on(state, rollout).filter(|waits| !waits.what.is_empty());
     if waits.is_none() && !is_over {
         return broken(rollout, "does not report what it waits for");
     }

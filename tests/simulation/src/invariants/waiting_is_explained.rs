@@ -3,8 +3,9 @@
 //!
 //! An operator cannot fix a node that is stuck without a reason, as in Ironic's `wait call-back`.
 
-use bessemer_domain::model::node::{Node, StepStatus};
-use bessemer_domain::queries::effects::waiting_on;
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::StepStatus;
+use bessemer_domain::plan::queries::waiting_on;
 use bessemer_domain::{State, Subject};
 
 use super::{Verdict, Violation};

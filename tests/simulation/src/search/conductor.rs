@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bessemer_domain::machine::rules::identity::completed_identity;
+use bessemer_domain::bmc::{ManagementChange, PowerState, PowerTarget};
+use bessemer_domain::identity::rules::completed_identity;
+use bessemer_domain::identity::{Likeness, likeness};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
-use bessemer_domain::model::network::Binding;
-use bessemer_domain::model::node::{
-    Likeness, ManagementChange, Node, PowerState, PowerTarget, Step, StepReport, StepStatus,
-    likeness,
-};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::queries::effects::{Effect, effect};
-use bessemer_domain::queries::network::{check_start, may_start_agent};
+use bessemer_domain::network::Binding;
+use bessemer_domain::network::queries::{check_start, may_start_agent};
+use bessemer_domain::node::Node;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::plan::queries::{Effect, effect};
+use bessemer_domain::plan::{Step, StepReport, StepStatus};
 use bessemer_domain::{CommandBody, Reason, Timestamp};
 
 use super::fleet::{MACHINES, PORTS, Running, machine_of, switch_port};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use bessemer_domain::model::node::ProvisionState;
+use bessemer_domain::node::ProvisionState;
 use bessemer_domain::{CommandBody, Event, SealedEvent, Subject};
 
 use super::generate;

@@ -3,11 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::disk::survey::{Contents, Source, Survey, SurveyedDisk};
+use bessemer_domain::identity::SystemIdentity;
+use bessemer_domain::inspection::{Disk, Inventory, NetworkInterface};
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::model::node::{
-    BootMode, Disk, Inventory, NetworkInterface, Node, PowerState, SystemIdentity,
-};
-use bessemer_domain::model::survey::{Contents, Source, Survey, SurveyedDisk};
+use bessemer_domain::node::Node;
 use fastrand::Rng;
 use serde_json::Value;
 

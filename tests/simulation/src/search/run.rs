@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::{ClusterId, CommandId, NodeId, RestorationId};
-use bessemer_domain::model::node::Node;
-use bessemer_domain::{Command, CommandBody, FeatureLevel, SealedEvent, State, Subject, Timestamp};
+use bessemer_domain::node::Node;
+use bessemer_domain::{
+    Command, CommandBody, FeatureLevel, Invalid, SealedEvent, State, Subject, Timestamp,
+};
 use fastrand::Rng;
 use serde_json::json;
 use uuid::Uuid;
@@ -15,12 +17,10 @@ use super::coverage::Coverage;
 use super::fleet::{MACHINES, Machine, SLOTS};
 use super::generate::{self, Action};
 use super::oracle::Oracle;
-use crate::Sabotage;
 use crate::invariants::copies_agree::CopiesAgree;
 use crate::invariants::{Verdict, Violation};
 use crate::member::complete;
-use crate::transcript;
-use bessemer_domain::Invalid;
+use crate::{Sabotage, transcript};
 
 /// 2026-01-01.
 const START: Timestamp = Timestamp::from_micros(1_767_225_600_000_000);

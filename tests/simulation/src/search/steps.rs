@@ -1,15 +1,20 @@
 //! The effect of each step on a machine.
 
-use bessemer_domain::model::erasure::{Erasure, Medium, Outcome};
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::deployment::{InstallReport, PinnedContainer, ResolvedImage, WriteReport};
+use bessemer_domain::disk::erasure::{Erasure, Medium, Outcome};
+use bessemer_domain::disk::queries::{root_request, rules};
+use bessemer_domain::disk::survey::{Fate, ListedMedium, RootVolume, Work, plan};
+use bessemer_domain::disk::{RaidArray, RaidLevel, Volumes};
+use bessemer_domain::firmware::{Firmware, FirmwareComponent};
+use bessemer_domain::identity::{BootChangeCause, MachineFact};
+use bessemer_domain::inspection::{Disk, InventoryDetails};
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::PortId;
-use bessemer_domain::model::node::{
-    BootChangeCause, BootMode, Disk, FieldChange, Firmware, FirmwareComponent, Inspected,
-    InstallReport, InventoryDetails, JsonMap, MachineFact, Node, PinnedContainer, PlanKind,
-    PowerState, RaidArray, RaidLevel, ResolvedImage, Step, StepResult, Volumes, WriteReport,
-};
-use bessemer_domain::model::observation::{Observation, updated_note};
-use bessemer_domain::model::survey::{Fate, ListedMedium, RootVolume, Work, plan};
-use bessemer_domain::queries::disks::{root_request, rules};
+use bessemer_domain::node::observation::{Observation, updated_note};
+use bessemer_domain::node::{FieldChange, Node};
+use bessemer_domain::plan::{Inspected, PlanKind, Step, StepResult};
 use bessemer_domain::{CommandBody, Reason};
 
 use super::conductor::{Job, StepFailure};

@@ -1,17 +1,17 @@
 //! The actions of operators, projects and the machine, and their effects on the oracle.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::allocation::AllocationSpec;
-use bessemer_domain::model::network::Vif;
-use bessemer_domain::model::node::{
-    ConfigDrive, DeploymentSpec, FieldChange, JsonMap, ManagementChange, PowerState, PowerTarget,
-    ProvisionState, Step, StepReport,
-};
-use bessemer_domain::model::order::Action as NodeAction;
-use bessemer_domain::model::order::Part;
-use bessemer_domain::model::port::PortChange;
-use bessemer_domain::model::resource::Edit;
-use bessemer_domain::model::volume::VolumeTargetSpec;
+use bessemer_domain::allocation::AllocationSpec;
+use bessemer_domain::bmc::{ManagementChange, PowerState, PowerTarget};
+use bessemer_domain::deployment::{ConfigDrive, DeploymentSpec};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::network::Vif;
+use bessemer_domain::network::port::PortChange;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::{Action as NodeAction, DeployOrder, Order, Part};
+use bessemer_domain::plan::{Step, StepReport};
+use bessemer_domain::resource::Edit;
+use bessemer_domain::resource::volume::VolumeTargetSpec;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -20,8 +20,6 @@ use super::laws::{self, Law};
 use super::oracle::{ERROR, Kind, Mark, Party, Projects, SITE, Value, text};
 use super::{Search, Situation};
 use crate::search::plain_deployment;
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Action {
@@ -129,8 +127,7 @@ pub(super) fn command(verb: Verb, mark: Mark) -> CommandBody {
         Verb::Deploy => NodeAction::Deploy((*spec).into()),
         Verb::Adopt => NodeAction::Adopt((*spec).into()),
         Verb::Replace | Verb::Merge | Verb::Update => NodeAction::Rebuild(
-            Some(spec)
-                .map_or_else(bessemer_domain::model::order::DeployOrder::repeat, |it| (*it).into()),
+            Some(spec).map_or_else(bessemer_domain::order::DeployOrder::repeat, |it| (*it).into()),
         ),
         Verb::Repeat => NodeAction::Rebuild(DeployOrder::repeat()),
         Verb::Undeploy => NodeAction::Undeploy,

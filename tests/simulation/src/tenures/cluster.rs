@@ -1,20 +1,21 @@
 //! The real core with one node, and a conductor whose steps succeed.
 
-use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::conductor::Registration;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
-use bessemer_domain::model::node::{Node, NodeSpec, PowerState, Step, StepReport, StepResult};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::port::PortSpec;
-use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::queries::access::check_change;
-use bessemer_domain::queries::effects::{Effect, effect};
+use bessemer_domain::network::port::PortSpec;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::node::{Node, NodeSpec};
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::queries::{Effect, effect};
+use bessemer_domain::plan::{Step, StepReport, StepResult};
+use bessemer_domain::site::SiteCommand;
+use bessemer_domain::tenant::queries::check_change;
 use bessemer_domain::{Command, CommandBody, Event, FeatureLevel, SealedEvent, State, Timestamp};
 use uuid::Uuid;
 
 use super::oracle::{Kind, Party, SITE};
 use crate::member::complete;
-use bessemer_domain::model::order::Order;
 
 pub(super) const NODE: NodeId = NodeId::new(Uuid::from_u128(1));
 pub(super) const PORT: PortId = PortId::new(Uuid::from_u128(2));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use bessemer_domain::model::node::StepStatus;
+use bessemer_domain::plan::StepStatus;
 use serde_json::json;
 
 use super::Situation;

@@ -1,17 +1,15 @@
 //! The laws of safety and of progress.
 
 use bessemer_domain::Subject;
-use bessemer_domain::model::network::Network;
-use bessemer_domain::model::node::ProvisionState;
-use bessemer_domain::model::order::Action as NodeAction;
-use bessemer_domain::model::order::AllocationCondition;
-use bessemer_domain::queries::access::{View, check_console};
+use bessemer_domain::network::Network;
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::order::{Action as NodeAction, AllocationCondition, Order};
+use bessemer_domain::tenant::queries::{View, check_console};
 
 use super::Situation;
 use super::actions::{Action, Verb, command};
 use super::cluster::{NODE, order};
 use super::oracle::{ERROR, Kind, Marks, OF_SITE, Party, Projects, SITE, marks_in};
-use bessemer_domain::model::order::Order;
 
 /// A property of every state, or of every step. Those of safety come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

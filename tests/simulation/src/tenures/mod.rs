@@ -18,6 +18,7 @@ use std::fmt;
 
 use self::actions::Action;
 use self::cluster::Cluster;
+
 pub use self::cluster::Rule;
 use self::fingerprint::fingerprint;
 pub use self::laws::Law;

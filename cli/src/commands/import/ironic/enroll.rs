@@ -1,6 +1,6 @@
 //! Creates a node from its record in Ironic.
 
-use bessemer_domain::machine::rules::observe_only;
+use bessemer_domain::node::rules::observe_only;
 use bessemer_proto::v1;
 use serde_json::Value;
 

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use bessemer_client::{Error, Refusal};
 use bessemer_domain::Cause;
 use bessemer_proto::{message, v1};
-
 use prost_types::FieldMask;
 use serde_json::Value;
 use uuid::Uuid;

@@ -1,6 +1,6 @@
 //! Fills in the secrets that Ironic masks, from `--passwords`.
 
-use bessemer_domain::machine::rules::observe_only;
+use bessemer_domain::node::rules::observe_only;
 use bessemer_proto::v1;
 use serde_json::Value;
 

@@ -1,8 +1,9 @@
 //! The requests with which a takeover checks and replaces this site's record of a node.
 
 use bessemer_client::{Client, Error};
-use bessemer_domain::machine::rules::observe_only;
-use bessemer_domain::model::node::{HardwareType, SystemIdentity};
+use bessemer_domain::identity::SystemIdentity;
+use bessemer_domain::node::HardwareType;
+use bessemer_domain::node::rules::observe_only;
 use bessemer_proto::v1::preview_changes_request::Change;
 use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::{message, v1};

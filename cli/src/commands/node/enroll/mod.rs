@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use bessemer_client::Goal;
-use bessemer_domain::model::node::HardwareType;
+use bessemer_domain::node::HardwareType;
 use bessemer_proto::v1::{
     CreateNodeRequest, EnrollMachinesRequest, EnrolledMachine, GetNodeRequest, NodeSpec,
     ProbeBmcRequest, ProbeBmcResponse,
@@ -21,8 +21,7 @@ use super::fan_out::{Show, poll_interval, report, together};
 use super::selection::REQUESTS_MAX;
 use super::wait::follow;
 use crate::arguments::{KeyValue, to_struct};
-use crate::commands::bmc::with_login_options;
-use crate::commands::bmc::{driver_info, pin};
+use crate::commands::bmc::{driver_info, pin, with_login_options};
 use crate::failure::{Exit, Failure};
 use crate::output::escaped;
 use crate::session::Session;
@@ -208,7 +207,7 @@ pub(crate) async fn finish(
             .get_node(GetNodeRequest { node: machine.node_id.clone(), ..Default::default() })
             .await?;
         drop(permit);
-        if !managed || !["enroll", "verifying"].contains(&super::state(&node)) {
+        if !managed || !["enroll", "verifying"].contains(&super::name::state(&node)) {
             return Ok(node);
         }
         follow(

@@ -8,7 +8,7 @@ mod raid;
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::network::port::MacAddress;
 use bessemer_proto::v1::{ConfigDrive, DeploymentSpec, ImageSpec, NodeSpec};
 use bessemer_runtime::text;
 use prost_types::Struct;

@@ -1,7 +1,7 @@
 //! Translates `spec.raid` of a BareMetalHost to Ironic's RAID schema, and to the cleaning that
 //! builds it.
 
-use bessemer_domain::model::node::RaidConfig;
+use bessemer_domain::disk::RaidConfig;
 use bessemer_proto::v1::NodeSpec;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};

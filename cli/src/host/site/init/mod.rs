@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use bessemer_domain::model::site::{Site, ports, settings};
+use bessemer_domain::site::{Site, ports, settings};
 use bessemer_host::certificates::{self, Renew};
 use bessemer_host::files::record::{self, PENDING_FILE, Record};
 use bessemer_host::files::secrets::{self, Secrets};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Restored, SoleMember};
 use bessemer_domain::State;
-use bessemer_domain::model::site::{
+use bessemer_domain::site::{
     Credential, Host, HostState, OF_SETTINGS, Phase, Site, SiteCommand, ports, settings,
 };
 use bessemer_host::files::record::{RETIRED_FILE, Record};

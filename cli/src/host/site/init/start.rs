@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bessemer_client::Client;
-use bessemer_domain::model::site::{Service, Site, settings};
+use bessemer_domain::site::{Service, Site, settings};
 use bessemer_host::files::record::from_json;
 use bessemer_host::files::{HostDirs, Membership};
 use bessemer_host::manager;

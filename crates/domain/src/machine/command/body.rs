@@ -4,33 +4,34 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::allocation::{AllocationSpec, GroupRequest};
-use crate::model::chassis::ChassisSpec;
-use crate::model::cleaning::CleaningPolicy;
-use crate::model::conductor::{PublishTarget, Registration};
+use crate::allocation::{AllocationSpec, GroupRequest};
+use crate::bmc::{ManagementRequest, PowerState};
+use crate::conductor::{PublishTarget, Registration};
+use crate::deployment::{DriveHolder, InstallerStatus, StoredRequest};
+use crate::firmware::Firmware;
+use crate::identity::{MachineFact, MachineHealth, SystemIdentity};
+use crate::inspection::InspectionRuleSpec;
 use crate::model::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, Incarnation, InspectionRuleId, NodeId,
     NodeName, PlanId, PortId, RolloutId, TemplateId,
 };
-use crate::model::inspection::InspectionRuleSpec;
 use crate::model::json::JsonMap;
-use crate::model::network::Vif;
-use crate::model::node::StoredRequest;
-use crate::model::node::{
-    DriveHolder, FieldChange, Firmware, InstallerStatus, MachineFact, MachineHealth,
-    ManagementRequest, NodeSpec, PowerState, RequestedStep, StepReport, SystemIdentity,
-};
-use crate::model::observation::Observation;
-use crate::model::order::{Action, DeployOrder, Order};
-use crate::model::port::{MacAddress, PortChange, PortSpec};
-use crate::model::portgroup::PortgroupSpec;
-use crate::model::progress::Checkpoint;
-use crate::model::resource::Edit;
-use crate::model::rollout::{RolloutOptions, RolloutSpec, RolloutVerb};
-use crate::model::site::SiteCommand;
-use crate::model::template::TemplateSpec;
-use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use crate::model::{FeatureLevel, Revision, Timestamp};
+use crate::network::Vif;
+use crate::network::port::{MacAddress, PortChange, PortSpec};
+use crate::network::portgroup::PortgroupSpec;
+use crate::node::observation::Observation;
+use crate::node::{FieldChange, NodeSpec};
+use crate::order::{Action, DeployOrder, Order};
+use crate::plan::cleaning::CleaningPolicy;
+use crate::plan::progress::Checkpoint;
+use crate::plan::template::TemplateSpec;
+use crate::plan::{RequestedStep, StepReport};
+use crate::resource::Edit;
+use crate::resource::chassis::ChassisSpec;
+use crate::resource::volume::{VolumeConnectorSpec, VolumeTargetSpec};
+use crate::rollout::{RolloutOptions, RolloutSpec, RolloutVerb};
+use crate::site::SiteCommand;
 
 /// The change that a command requests. The log stores the names, and `migrate` reads earlier ones.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

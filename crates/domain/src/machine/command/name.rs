@@ -1,7 +1,7 @@
 //! The names of commands.
 
 use super::body::CommandBody;
-use crate::model::order::Action;
+use crate::order::Action;
 
 impl CommandBody {
     /// The kind of command, as metrics, traces and errors name it.

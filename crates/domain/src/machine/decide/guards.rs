@@ -2,18 +2,18 @@
 
 use std::fmt::Display;
 
-use super::conductor;
+use crate::conductor;
 use crate::machine::State;
 use crate::model::ids::{ConductorId, Incarnation, NodeId};
-use crate::model::node::Node;
 use crate::model::{ErrorKind, RequestError};
+use crate::node::Node;
 
-pub(super) fn known(state: &State, id: NodeId) -> Result<&Node, RequestError> {
+pub(crate) fn known(state: &State, id: NodeId) -> Result<&Node, RequestError> {
     state.node(id).ok_or_else(|| RequestError::not_found("node", &id.to_string()))
 }
 
 /// The node, if it still has the version that the caller read.
-pub(super) fn versioned(
+pub(crate) fn versioned(
     state: &State,
     id: NodeId,
     expected: Option<u64>,
@@ -29,7 +29,7 @@ pub(super) fn versioned(
 }
 
 /// Rejects a BMC request while a plan is running on the node.
-pub(super) fn check_idle(node: &Node, verb: impl Display) -> Result<(), RequestError> {
+pub(crate) fn check_idle(node: &Node, verb: impl Display) -> Result<(), RequestError> {
     let Some((plan, _, step)) = node.current_step() else { return Ok(()) };
     Err(ErrorKind::Busy {
         node: node.label(),
@@ -40,19 +40,19 @@ pub(super) fn check_idle(node: &Node, verb: impl Display) -> Result<(), RequestE
 }
 
 /// The node, if the conductor owns it and it still has the version that the conductor read.
-pub(super) fn owned<'a>(
+pub(crate) fn owned<'a>(
     state: &'a State,
     id: NodeId,
     version: u64,
     (conductor, incarnation): (&ConductorId, Incarnation),
 ) -> Result<&'a Node, RequestError> {
     let node = versioned(state, id, Some(version))?;
-    conductor::check_owner(state, node, conductor, incarnation)?;
+    conductor::decide::check_owner(state, node, conductor, incarnation)?;
     Ok(node)
 }
 
 /// The node, if the epoch is that of its claim.
-pub(super) fn claimed(state: &State, id: NodeId, epoch: u64) -> Result<&Node, RequestError> {
+pub(crate) fn claimed(state: &State, id: NodeId, epoch: u64) -> Result<&Node, RequestError> {
     let node = known(state, id)?;
     if node.epoch() != epoch {
         return Err(ErrorKind::StaleEpoch { given: epoch, held: node.epoch() }.into());

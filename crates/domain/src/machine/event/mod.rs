@@ -12,31 +12,35 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::allocation::{AllocationOutcome, AllocationSpec, Expiry, Membership};
-use crate::model::chassis::ChassisSpec;
-use crate::model::cleaning::CleaningPolicy;
-use crate::model::conductor::{PublishTarget, Registration};
+use crate::agent::EarlyBoot;
+use crate::allocation::{AllocationOutcome, AllocationSpec, Expiry, Membership};
+use crate::bmc::{BootOnce, ManagementChange, PowerCause, PowerState, PowerTarget};
+use crate::boot::BootMode;
+use crate::conductor::{PublishTarget, Registration};
+use crate::deployment::{ConfigDrive, Deployment, DriveSlot, ImageChecksum, InstallerStatus};
+use crate::firmware::Firmware;
+use crate::identity::{
+    BootChangeCause, Duplicate, MachineHealth, MachineModel, StagedImage, SystemIdentity,
+};
+use crate::inspection::{Disk, InspectionRuleSpec, Inventory};
 use crate::model::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, Incarnation, NodeId, NodeName, RestorationId,
 };
-use crate::model::inspection::InspectionRuleSpec;
-use crate::model::network::{Move, Placement, Vif};
-use crate::model::node::{
-    BootChangeCause, BootMode, BootOnce, ConfigDrive, Deployment, Disk, DriveSlot, Duplicate,
-    EarlyBoot, Fault, Firmware, ImageChecksum, InstallerStatus, Inventory, MachineHealth,
-    MachineModel, ManagementChange, NodeSpec, Plan, PowerCause, PowerState, PowerTarget,
-    ProvisionState, RequestedStep, StagedImage, StepResult, SystemIdentity, Trigger,
-};
-use crate::model::operation::{AcceptedOrder, OperationId, OperationResult};
-use crate::model::port::PortSpec;
-use crate::model::portgroup::PortgroupSpec;
-use crate::model::progress::Checkpoint;
-use crate::model::rollout::{RolloutPlan, Schedule, Standing};
-use crate::model::site::SiteChange;
-use crate::model::template::TemplateSpec;
-use crate::model::tenure::{Item, Tenure, Transfer};
-use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use crate::model::{FeatureLevel, Revision, Timestamp, Topic};
+use crate::network::port::PortSpec;
+use crate::network::portgroup::PortgroupSpec;
+use crate::network::{Move, Placement, Vif};
+use crate::node::{Fault, NodeSpec, ProvisionState, Trigger};
+use crate::order::operation::{AcceptedOrder, OperationId, OperationResult};
+use crate::plan::cleaning::CleaningPolicy;
+use crate::plan::progress::Checkpoint;
+use crate::plan::template::TemplateSpec;
+use crate::plan::{Plan, RequestedStep, StepResult};
+use crate::resource::chassis::ChassisSpec;
+use crate::resource::volume::{VolumeConnectorSpec, VolumeTargetSpec};
+use crate::rollout::{RolloutPlan, Schedule, Standing};
+use crate::site::SiteChange;
+use crate::tenant::{Item, Tenure, Transfer};
 
 pub use self::record::{EventRecord, SealedEvent};
 pub use self::rollout::{RecordedBinding, RecordedRollout};
@@ -574,7 +578,7 @@ pub enum Event {
     #[serde(rename = "node.erasure_recorded")]
     ErasureRecorded {
         /// The report.
-        report: Arc<crate::model::erasure::EraseReport>,
+        report: Arc<crate::disk::erasure::EraseReport>,
     },
     /// A warning about the node was raised or cleared.
     #[serde(rename = "node.warning_changed")]
@@ -653,23 +657,23 @@ pub enum Event {
     #[serde(rename = "node.root_volume_changed")]
     RootVolumeChanged {
         /// The volume, unless it is deleted.
-        volume: Option<Box<crate::model::survey::RootVolume>>,
+        volume: Option<Box<crate::disk::survey::RootVolume>>,
     },
     /// An agent has listed the machine's disks.
     #[serde(rename = "node.disks_surveyed")]
     DisksSurveyed {
         /// The disks, and their contents.
-        survey: Arc<crate::model::survey::Survey>,
+        survey: Arc<crate::disk::survey::Survey>,
         /// The disks of earlier surveys that are absent, and were not erased.
         missing: Vec<Disk>,
         /// The fate of each disk in the running order; empty if that changes none.
-        fates: Vec<crate::model::survey::Assignment>,
+        fates: Vec<crate::disk::survey::Assignment>,
     },
     /// The operation may do no more to the disks than its preview has shown.
     #[serde(rename = "node.disks_previewed")]
     DisksPreviewed {
         /// The disks, and their fates.
-        previewed: Box<crate::model::survey::PreviewedDisks>,
+        previewed: Box<crate::disk::survey::PreviewedDisks>,
     },
     /// The terms of all of the rollout's deployments were recorded.
     #[serde(rename = "rollout.terms_recorded")]
@@ -864,13 +868,13 @@ pub enum Event {
         /// The deployment that has it.
         slot: DriveSlot,
         /// The sealed request.
-        request: Box<crate::model::node::StoredRequest>,
+        request: Box<crate::deployment::StoredRequest>,
     },
     /// The rollout's request was sealed with the newest key.
     #[serde(rename = "rollout.request_resealed")]
     RolloutResealed {
         /// The sealed request.
-        request: Box<crate::model::node::StoredRequest>,
+        request: Box<crate::deployment::StoredRequest>,
     },
     /// Up to version 0.4.0: a recorded config drive of the node was sealed with the newest key.
     #[serde(rename = "node.config_drive_resealed")]
@@ -896,13 +900,13 @@ pub enum Event {
     #[serde(rename = "node.boot_seen")]
     BootSeen {
         /// The two modes.
-        boot: crate::model::node::SeenBoot,
+        boot: crate::boot::SeenBoot,
     },
     /// The start of the deployed system by kexec was requested, or has reached its next phase.
     #[serde(rename = "node.kexec_advanced")]
     KexecAdvanced {
         /// The new phase.
-        phase: crate::model::kexec::KexecPhase,
+        phase: crate::boot::kexec::KexecPhase,
     },
     /// The runbooks, the limits for keys and the groups of a new rollout were recorded.
     #[serde(rename = "rollout.scheduled")]

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::disk::erasure::ChainedReport;
 use crate::machine::{Event, Subject};
-use crate::model::erasure::ChainedReport;
 use crate::model::ids::CommandId;
 use crate::model::{EventHash, Revision, Timestamp};
 

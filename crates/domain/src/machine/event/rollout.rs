@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::deployment::DeploymentSpec;
 use crate::model::ids::{CommandId, NodeName};
-use crate::model::node::{DeploymentSpec, Verb};
-use crate::model::order::{AllocationCondition, Content, DeployOptions, Part, Reset};
-use crate::model::rollout::{HealthCheck, Limits, RolloutSpec, RolloutWork, Selection};
+use crate::node::Verb;
+use crate::order::{AllocationCondition, Content, DeployOptions, Part, Reset};
+use crate::rollout::{HealthCheck, Limits, RolloutSpec, RolloutWork, Selection};
 
 /// The request for a rollout. It is immutable; the machines are selected once, at the start.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

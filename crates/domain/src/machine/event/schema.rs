@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::machine::{EventRecord, Subject};
 use crate::model::EventHash;
-use crate::model::port::MacAddress;
+use crate::network::port::MacAddress;
 
 /// Relative to this crate.
 const FILE: &str = "../../docs/schemas/events-v1.json";

@@ -1,9 +1,11 @@
 //! Moves the recorded times back that later decisions compare with the ledger's time. Times that
 //! are only shown, and those that identify a request, stay as they are.
 
+use crate::agent::IdleAgent;
 use crate::machine::State;
 use crate::model::Timestamp;
-use crate::model::node::{IdleAgent, Node, StepStatus};
+use crate::node::Node;
+use crate::plan::StepStatus;
 
 impl State {
     pub(super) fn set_time_back(&mut self, to: Timestamp) {

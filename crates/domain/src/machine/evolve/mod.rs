@@ -1,19 +1,14 @@
 //! Folds events into the state. Events are facts, so nothing is validated here.
 
-mod allocation;
 mod clock;
-mod conductor;
-mod firmware;
-mod rollout;
 
 use std::sync::Arc;
 
-use crate::machine::Restored;
 use crate::machine::record::{NodeChange, NodeRecord};
-use crate::machine::{Event, EventRecord, SealedEvent, State, Subject, Tip};
+use crate::machine::{Event, EventRecord, Restored, SealedEvent, State, Subject, Tip};
 use crate::model::EventHash;
 use crate::model::ids::{CommandId, NodeId};
-use crate::model::site::{Credential, Phase};
+use crate::site::{Credential, Phase};
 
 /// A resource's spec after an event; `None` if the event deletes it.
 macro_rules! spec_after {

@@ -1,12 +1,12 @@
 //! An event of a node, with the context that the folds need.
 
+use crate::bmc::PowerState;
+use crate::firmware::FirmwareStep;
 use crate::machine::{Event, EventRecord};
-use crate::model::node::{
-    FirmwareStep, Node, Plan, PlanKind, PowerState, ProvisionState, Step, StepResult, StepStatus,
-    Trigger,
-};
-use crate::model::progress::Checkpoint;
 use crate::model::{EventHash, Timestamp};
+use crate::node::{Node, ProvisionState, Trigger};
+use crate::plan::progress::Checkpoint;
+use crate::plan::{Plan, PlanKind, Step, StepResult, StepStatus};
 
 pub(crate) struct NodeChange<'a> {
     pub(crate) record: &'a EventRecord,
@@ -81,7 +81,7 @@ impl<'a> NodeChange<'a> {
     }
 
     /// Whether the machine's system may be stopped, or boot differently, from this event on.
-    pub(super) fn acts_on_machine(&self, node: &Node) -> bool {
+    pub(crate) fn acts_on_machine(&self, node: &Node) -> bool {
         let step = self.step(node);
         match self.event() {
             Event::SystemInterrupted {} | Event::AgentBound { .. } => true,
@@ -93,33 +93,33 @@ impl<'a> NodeChange<'a> {
         }
     }
 
-    pub(super) fn completes_deployment(&self, node: &Node) -> bool {
+    pub(crate) fn completes_deployment(&self, node: &Node) -> bool {
         let Event::ProvisionStateChanged { to, trigger, .. } = self.event() else { return false };
         (*to, *trigger) == (ProvisionState::Active, Trigger::Done)
             && node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Deploy)
     }
 
     /// The kind of the plan whose last step has ended with this event's command.
-    pub(super) fn finished_plan(&self, node: &Node) -> Option<PlanKind> {
+    pub(crate) fn finished_plan(&self, node: &Node) -> Option<PlanKind> {
         let plan = node.plan.as_ref()?;
         let StepStatus::Done { finished_at, .. } = plan.steps.last()?.status else { return None };
         (finished_at == self.at()).then_some(plan.kind)
     }
 
     /// Whether the event completes the last erase step of its plan.
-    pub(super) fn completes_erasure(&self, node: &Node) -> bool {
+    pub(crate) fn completes_erasure(&self, node: &Node) -> bool {
         let Event::StepCompleted { index, .. } = self.event() else { return false };
         node.plan.as_ref().and_then(Plan::last_erasure) == Some(*index)
     }
 
     /// Whether a step has changed the software arrays before a system is written.
-    pub(super) fn replaces_arrays(&self, node: &Node) -> bool {
+    pub(crate) fn replaces_arrays(&self, node: &Node) -> bool {
         matches!(self.result(), Some(StepResult::Raid(arrays)) if *arrays != node.raid)
             && !node.keeps_system_volume()
     }
 
     /// Whether the node gets another deployment, or loses the one that it has.
-    pub(super) const fn replaces_deployment(&self) -> bool {
+    pub(crate) const fn replaces_deployment(&self) -> bool {
         matches!(
             self.event(),
             Event::DeploymentRequested { .. }

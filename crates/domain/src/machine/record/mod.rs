@@ -1,54 +1,33 @@
 //! The record of a node: the [`Node`] that clients see, and the private parts behind it.
 //!
-//! Each file is one subject. It has the subject's private part, and the one fold that writes both
-//! that part and the subject's fields of [`Node`]. A fold reads other subjects only as they were
-//! before the event, which the order in `Parts::fold` ensures.
+//! Each subject's `fold` has its private part, and writes both that part and the subject's fields of
+//! [`Node`]. A fold reads other subjects only as they were before the event, which the order in
+//! `Parts::fold` ensures.
 #![expect(clippy::wildcard_enum_match_arm, reason = "a fold ignores the events of other subjects")]
 
-pub(crate) mod agent;
-pub(crate) mod bmc;
-mod boot_settings;
 mod change;
-pub(crate) mod data;
-pub(crate) mod deployment;
-pub(crate) mod disks;
-mod erasure;
-pub(crate) mod faults;
-mod firmware;
-mod history;
-pub(crate) mod hold;
-mod identity;
-mod inheritance;
-pub(crate) mod network;
 mod parts;
-pub(crate) mod power;
-pub(crate) mod source_rights;
 mod sparse;
-mod storage;
-pub(crate) mod system;
-pub(crate) mod tenures;
-pub(crate) mod warnings;
-mod work;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::bmc::{Management, Power};
+use crate::deployment::{Deployment, DriveSlot, StoredRequest};
+use crate::identity::Machine;
 use crate::model::ids::{NodeId, NodeName};
-use crate::model::node::StoredRequest;
-use crate::model::node::{
-    Deployment, DriveSlot, Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState,
-};
 use crate::model::{EventHash, Timestamp};
+use crate::node::{Node, NodeSpec, Provision, ProvisionState};
 
-pub(crate) use self::agent::AgentBoot;
-pub use self::boot_settings::BootSettings;
 pub(crate) use self::change::NodeChange;
-pub use self::hold::Hold;
 pub(crate) use self::parts::Parts;
-pub(crate) use self::storage::Storage;
-pub(crate) use self::tenures::Tenures;
-pub(crate) use self::work::StepProgress;
+pub(crate) use crate::agent::fold::AgentBoot;
+pub use crate::boot::fold::BootSettings;
+pub(crate) use crate::disk::fold::storage::Storage;
+pub use crate::node::fold::hold::Hold;
+pub(crate) use crate::plan::fold::StepProgress;
+pub(crate) use crate::tenant::fold::Tenures;
 
 /// Everything that is recorded about a node.
 #[derive(Debug, Clone, Serialize, Deserialize)]

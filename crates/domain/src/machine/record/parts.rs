@@ -4,25 +4,27 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
-use super::agent::Agent;
-use super::erasure::Erasures;
-use super::firmware::FirmwareUpdates;
-use super::identity::Identity;
-use super::inheritance::Inheritance;
-use super::source_rights::RightsById;
 use super::sparse::Sparse;
-use super::tenures::{Tenures, deployments};
-use super::warnings::Warnings;
-use super::work::Work;
-use super::{NodeChange, Storage, hold};
-use super::{bmc, faults, network, source_rights, warnings};
+use super::{NodeChange, Storage};
+use crate::agent::fold::Agent;
+use crate::bmc;
+use crate::boot::SeenBoot;
+use crate::deployment::fold::inheritance::Inheritance;
+use crate::deployment::fold::source_rights::{self, RightsById};
+use crate::deployment::{ConfigDrive, Deployment, DriveSlot, StoredRequest};
+use crate::disk::fold::erasure::Erasures;
+use crate::firmware::fold::FirmwareUpdates;
+use crate::identity::fold::Identity;
 use crate::machine::{Event, Hold};
 use crate::model::ids::CommandId;
 use crate::model::json::is_default;
-use crate::model::network::Attachment;
-use crate::model::node::{
-    ConfigDrive, Deployment, DriveSlot, Node, PlanKind, SeenBoot, StoredRequest,
-};
+use crate::network::{self, Attachment};
+use crate::node::Node;
+use crate::node::fold::warnings::{self, Warnings};
+use crate::node::fold::{faults, hold};
+use crate::plan::PlanKind;
+use crate::plan::fold::Work;
+use crate::tenant::fold::{Tenures, deployments};
 
 /// The private parts of a node's record. Snapshots store the names of all their fields.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -138,15 +140,15 @@ impl Parts {
         self.inheritance.fold(node, ended, &self.tenures, change);
         self.agent.fold(node, self.hold.as_ref(), &mut self.warnings, change);
         faults::fold(node, change);
-        bmc::fold(node, self.hold.as_ref(), self.tenures.has_remains(node), change);
-        super::power::fold(&mut self.is_power_from_backup, change);
-        network::fold(&mut self.network, change);
+        bmc::fold::fold(node, self.hold.as_ref(), self.tenures.has_remains(node), change);
+        crate::bmc::fold::power::fold(&mut self.is_power_from_backup, change);
+        network::fold::fold(&mut self.network, change);
         self.fold_last_subjects(node, change);
     }
 
     /// The subjects that the others read, or that stand alone.
     pub(crate) fn fold_last_subjects(&mut self, node: &mut Node, change: &NodeChange<'_>) {
-        super::boot_settings::fold_seen_boot(&mut self.seen_boot, change.event());
+        crate::boot::fold::fold_seen_boot(&mut self.seen_boot, change.event());
         self.identity.fold(node, change);
         self.erasure.fold(node, change);
         hold::fold(&mut self.hold, change);

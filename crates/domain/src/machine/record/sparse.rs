@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::network::Attachment;
+use crate::network::Attachment;
 
 /// A value that takes only a pointer's space while it is empty.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

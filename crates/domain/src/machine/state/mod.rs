@@ -11,28 +11,28 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use crate::allocation::Allocation;
+use crate::conductor::ring::Rings;
+use crate::conductor::{Conductor, PublishTarget};
+use crate::firmware::values::FirmwareStore;
+use crate::inspection::InspectionRuleSpec;
 use crate::machine::indexes::Indexes;
 use crate::machine::outcome::Outcomes;
 use crate::machine::record::NodeRecord;
-use crate::machine::ring::Rings;
 use crate::machine::{Operations, Outcome, Resources, Subject};
-use crate::model::allocation::Allocation;
-use crate::model::chassis::ChassisSpec;
-use crate::model::cleaning::CleaningPolicy;
-use crate::model::conductor::{Conductor, PublishTarget};
-use crate::model::firmware_values::FirmwareStore;
 use crate::model::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, NodeId, NodeName, RestorationId, RolloutId,
 };
-use crate::model::inspection::InspectionRuleSpec;
-use crate::model::node::Node;
-use crate::model::port::PortSpec;
-use crate::model::portgroup::PortgroupSpec;
-use crate::model::rollout::Rollout;
-use crate::model::site::Site;
-use crate::model::template::TemplateSpec;
-use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use crate::model::{EventHash, Revision, Timestamp};
+use crate::network::port::PortSpec;
+use crate::network::portgroup::PortgroupSpec;
+use crate::node::Node;
+use crate::plan::cleaning::CleaningPolicy;
+use crate::plan::template::TemplateSpec;
+use crate::resource::chassis::ChassisSpec;
+use crate::resource::volume::{VolumeConnectorSpec, VolumeTargetSpec};
+use crate::rollout::Rollout;
+use crate::site::Site;
 
 /// The newest event's revision and hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::boot::url_secrets::UrlSecrets;
+use crate::deployment::ImageChecksum;
+use crate::disk::erasure::ChainedReport;
+use crate::identity::{BmcTarget, SystemIdentity};
 use crate::machine::record::{AgentBoot, NodeRecord, Parts, StepProgress};
 use crate::machine::{Hold, State};
-use crate::model::erasure::ChainedReport;
 use crate::model::ids::{NodeId, NodeName};
-use crate::model::network::Attachment;
-use crate::model::node::{
-    BmcTarget, ImageChecksum, Node, NodeSpec, ProvisionState, SystemIdentity,
-};
-use crate::model::progress::Checkpoint;
-use crate::model::url_secrets::UrlSecrets;
 use crate::model::{Timestamp, Topic};
+use crate::network::Attachment;
+use crate::node::{Node, NodeSpec, ProvisionState};
+use crate::plan::progress::Checkpoint;
 
 impl State {
     /// A node by id.

@@ -2,13 +2,13 @@
 
 use uuid::Uuid;
 
-use crate::machine::resources::copy_entry;
 use crate::machine::{Event, EventRecord, State, Subject, Tip};
 use crate::model::ids::CommandId;
-use crate::model::node::Node;
 use crate::model::{EventHash, Invalid};
+use crate::node::Node;
+use crate::resource::fold::copy_entry;
 
-/// A [`Delta`](crate::queries::share::Delta) with its content.
+/// A [`Delta`](crate::conductor::queries::Delta) with its content.
 #[derive(Debug)]
 pub struct Change<'a, E> {
     /// Subjects that have left the share.

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::machine::{NodeRecord, State};
-use crate::model::ids::NodeId;
-use crate::model::node::{
+use crate::deployment::{
     ChangeText, ConfigDrive, DeploymentSpec, DriveHolder, DriveSlot, StoredRequest,
 };
+use crate::machine::{NodeRecord, State};
+use crate::model::ids::NodeId;
 
 const SLOTS: [DriveSlot; 3] = [DriveSlot::Current, DriveSlot::System, DriveSlot::Earlier];
 

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use super::{Old, root_disk};
+use crate::deployment::Deployment;
+use crate::deployment::fold::DeploymentParts;
+use crate::deployment::fold::system::{Installed, Origin, System};
+use crate::disk::DiskPolicy;
+use crate::disk::fold::Disks;
+use crate::disk::survey::{Home, Place, Writer};
+use crate::inspection::Disk;
 use crate::machine::record::Storage;
-use crate::machine::record::deployment::DeploymentParts;
-use crate::machine::record::disks::Disks;
-use crate::machine::record::system::{Installed, Origin, System};
-use crate::model::node::{Deployment, Disk, DiskPolicy};
-use crate::model::survey::{Home, Place, Writer};
 
 pub(super) fn convert(old: Old<'_>) -> Storage {
     let recorded = &old.storage.system;

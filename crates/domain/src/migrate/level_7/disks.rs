@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use crate::disk::fold::place;
+use crate::disk::selection::{Hints, has_operator, selected};
+use crate::disk::survey::identity::is_volume;
+use crate::disk::survey::{PreviewedDisks, Survey};
+use crate::disk::{DiskHints, DiskPolicy, Volumes};
+use crate::inspection::Disk;
 use crate::machine::Event;
-use crate::machine::record::disks::place;
-use crate::migrate::level_7::Change;
-use crate::migrate::level_7::{LEVEL_6, LEVEL_7};
+use crate::migrate::level_7::{Change, LEVEL_6, LEVEL_7};
 use crate::model::FeatureLevel;
-use crate::model::disks::{Hints, has_operator, selected};
-use crate::model::node::{
-    Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, Step, StepResult, Volumes,
-};
-use crate::model::survey::identity::is_volume;
-use crate::model::survey::{PreviewedDisks, Survey};
+use crate::node::{Node, NodeSpec, ProvisionState};
+use crate::plan::{Step, StepResult};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Disks {

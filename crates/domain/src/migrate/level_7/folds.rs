@@ -1,13 +1,17 @@
 //! The order of a node's folds, and where the subjects that have kept their form differed.
 
 use super::{Change, LEVEL_5, LEVEL_6, LEVEL_7, Record, Tenancy};
+use crate::bmc::fold::power;
+use crate::deployment::Deployment;
+use crate::deployment::fold::source_rights;
 use crate::machine::Event;
-use crate::machine::record::{
-    Parts, Tenures, agent, bmc, faults, network, power, source_rights, warnings,
-};
-use crate::model::network::Attachment;
-use crate::model::node::{Deployment, Node, PlanKind, ProvisionState, Trigger};
-use crate::model::order::PRIVATE_PARTS;
+use crate::machine::record::{Parts, Tenures};
+use crate::network::{self, Attachment};
+use crate::node::fold::{faults, warnings};
+use crate::node::{Node, ProvisionState, Trigger};
+use crate::order::PRIVATE_PARTS;
+use crate::plan::PlanKind;
+use crate::{agent, bmc};
 
 pub(super) fn fold(old: &mut Record, parts: &mut Parts, node: &mut Node, change: &Change<'_>) {
     let previous = old.storage.previous_deployment();
@@ -24,14 +28,14 @@ pub(super) fn fold(old: &mut Record, parts: &mut Parts, node: &mut Node, change:
     }
     fold_agent(parts, node, change);
     faults::fold(node, change);
-    bmc::fold(node, parts.hold.as_ref(), old.tenancy.uncleaned.is_some(), change);
+    bmc::fold::fold(node, parts.hold.as_ref(), old.tenancy.uncleaned.is_some(), change);
     fold_departure(&mut parts.network, node, change);
     let ends_adoption = matches!(
         change.event(),
         Event::ProvisionStateChanged { from: ProvisionState::Adopting, .. }
     );
     if change.level >= LEVEL_7 || !ends_adoption {
-        network::fold(&mut parts.network, change);
+        network::fold::fold(&mut parts.network, change);
     }
     parts.fold_last_subjects(node, change);
     if change.level < LEVEL_6 {
@@ -47,7 +51,7 @@ fn fold_agent(parts: &mut Parts, node: &mut Node, change: &Change<'_>) {
     }
     parts.agent.fold_binding(node, change);
     if parts.agent.is_outdated {
-        agent::forbid_reuse(node);
+        agent::fold::forbid_reuse(node);
     }
     node.machine.early_boot.take_if(|_| change.level < LEVEL_5);
 }
@@ -98,7 +102,7 @@ fn fold_departure(attachment: &mut Attachment, node: &mut Node, change: &Change<
     }
     let has_left = node.spec.departed(spec).next().is_some();
     if has_left && node.deployment.is_none() && node.management.has_medium() {
-        bmc::free_drive(node, change);
+        bmc::fold::free_drive(node, change);
     }
     for vif in &mut attachment.vifs {
         if vif.project.is_empty() || vif.project == node.spec.owner {

@@ -3,10 +3,12 @@
 
 use serde::Deserialize;
 
+use crate::bmc::ManagementChange;
+use crate::identity::BootChangeCause;
 use crate::machine::{BootSettings, Event};
-use crate::migrate::level_7::Change;
-use crate::migrate::level_7::LEVEL_7;
-use crate::model::node::{BootChangeCause, ManagementChange, Node, ProvisionState, Step, Trigger};
+use crate::migrate::level_7::{Change, LEVEL_7};
+use crate::node::{Node, ProvisionState, Trigger};
+use crate::plan::Step;
 
 /// The names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]

@@ -24,8 +24,8 @@ use self::tenancy::Tenancy;
 use crate::machine::record::{AgentBoot, NodeChange};
 use crate::machine::{Event, EventRecord, Restored, State, Subject};
 use crate::model::ids::NodeId;
-use crate::model::node::Node;
 use crate::model::{EventHash, FeatureLevel};
+use crate::node::Node;
 
 const LEVEL_5: FeatureLevel = FeatureLevel(5);
 /// The first level at which a node has private parts.

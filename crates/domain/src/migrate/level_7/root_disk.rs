@@ -1,9 +1,11 @@
 //! The disk that holds the system.
 
 use super::Old;
+use crate::deployment::Deployment;
+use crate::disk::DiskHints;
+use crate::disk::survey::identity::{Recognized, recognize};
+use crate::inspection::Disk;
 use crate::migrate::level_7::LEVEL_7;
-use crate::model::node::{Deployment, Disk, DiskHints};
-use crate::model::survey::identity::{Recognized, recognize};
 
 /// The disk that holds the node's system, and the deployment that put it there. From level 7, the
 /// disk is described as in the last inventory, because new hints are written for that.

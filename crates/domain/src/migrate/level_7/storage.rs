@@ -4,9 +4,10 @@ use super::Change;
 use super::disks::Disks;
 use super::interruption::{self, Interruption};
 use super::system::System;
+use crate::deployment::rules::system::System as IntactSystem;
+use crate::deployment::{DeployInterface, Deployment};
 use crate::machine::Hold;
-use crate::machine::rules::system::System as IntactSystem;
-use crate::model::node::{DeployInterface, Deployment, Node};
+use crate::node::Node;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Storage {

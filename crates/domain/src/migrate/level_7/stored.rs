@@ -9,11 +9,12 @@ use super::disks::Disks;
 use super::interruption::Interruption;
 use super::system::{Previous, Replaced, System};
 use super::{Record, Records, Storage, Tenancy};
-use crate::model::disks::Hints;
+use crate::boot::url_secrets::UrlSecrets;
+use crate::deployment::{Deployment, ImageChecksum};
+use crate::disk::selection::Hints;
+use crate::disk::survey::{PreviewedDisks, Survey};
+use crate::inspection::Disk;
 use crate::model::ids::{CommandId, NodeId};
-use crate::model::node::{Deployment, Disk, ImageChecksum};
-use crate::model::survey::{PreviewedDisks, Survey};
-use crate::model::url_secrets::UrlSecrets;
 
 #[derive(Deserialize)]
 struct Snapshot {

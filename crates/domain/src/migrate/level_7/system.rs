@@ -3,17 +3,17 @@
 use serde::Deserialize;
 
 use super::disks::Disks;
-use crate::machine::record::deployment::fold_status;
+use crate::boot::url_secrets::UrlSecrets;
+use crate::deployment::fold::fold_status;
+use crate::deployment::{Deployment, ImageChecksum};
+use crate::disk::survey::identity::{Recognized, recognize};
+use crate::inspection::Disk;
 use crate::machine::{Event, Hold};
-use crate::migrate::level_7::Change;
-use crate::migrate::level_7::LEVEL_7;
+use crate::migrate::level_7::{Change, LEVEL_7};
 use crate::model::FeatureLevel;
 use crate::model::ids::CommandId;
-use crate::model::node::{
-    Deployment, Disk, ImageChecksum, Node, PlanKind, ProvisionState, Step, StepResult,
-};
-use crate::model::survey::identity::{Recognized, recognize};
-use crate::model::url_secrets::UrlSecrets;
+use crate::node::{Node, ProvisionState};
+use crate::plan::{PlanKind, Step, StepResult};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct System {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Category, Invalid};
 use crate::model::Revision;
 use crate::model::ids::{CommandId, ConductorId};
-use crate::model::node::{ProvisionState, Verb};
+use crate::node::{ProvisionState, Verb};
 
 /// What has gone wrong with a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

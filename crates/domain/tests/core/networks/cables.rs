@@ -1,23 +1,24 @@
 //! Links from LLDP, moved cables, and switch ports shared by two nodes.
 
-use bessemer_domain::model::node::{Inspected, Inventory, StepResult};
+use bessemer_domain::inspection::Inventory;
+use bessemer_domain::plan::{Inspected, StepResult};
 
 use super::*;
 
 fn inventory_with_neighbour(switch_port: &str) -> Inventory {
     let mut inventory = crate::world::inventory(4 << 30);
-    let interface = bessemer_domain::model::node::NetworkInterface {
+    let interface = bessemer_domain::inspection::NetworkInterface {
         name: "eth0".to_owned(),
         mac_address: "52:54:00:00:00:01".to_owned(),
         ..Default::default()
     };
     inventory.interfaces.push(interface);
-    let neighbour = bessemer_domain::model::node::Neighbour {
+    let neighbour = bessemer_domain::inspection::Neighbour {
         chassis_id: SWITCH.to_owned(),
         port_id: switch_port.to_owned(),
         ..Default::default()
     };
-    let details = bessemer_domain::model::node::InterfaceDetails {
+    let details = bessemer_domain::inspection::InterfaceDetails {
         name: "eth0".to_owned(),
         neighbour: Some(neighbour),
         ..Default::default()
@@ -80,7 +81,8 @@ fn link_takes_only_short_printable_text_from_any_source() {
         inspect(&mut world, text);
         let spec = &world.state.ports().get(port_id(&world)).unwrap().spec;
         assert_eq!(spec.local_link_connection, serde_json::Map::new(), "{text}");
-        let error = bessemer_domain::model::port::check_link(&link(text)).unwrap_err().to_string();
+        let error =
+            bessemer_domain::network::port::check_link(&link(text)).unwrap_err().to_string();
         assert!(error.contains("local_link_connection.port_id"), "{error}");
     }
 }

@@ -1,12 +1,14 @@
 //! The VLANs of a node whose lessee changes, including between a backup and its restore.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::rules::tenancy::Inherited;
-use bessemer_domain::model::network::Network;
-use bessemer_domain::model::node::{FieldChange, PowerState, PowerTarget, ProvisionState, Step};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::port::PortChange;
-use bessemer_domain::queries::access::check_change;
+use bessemer_domain::bmc::{PowerState, PowerTarget};
+use bessemer_domain::network::Network;
+use bessemer_domain::network::port::PortChange;
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::Step;
+use bessemer_domain::tenant::queries::check_change;
+use bessemer_domain::tenant::rules::Inherited;
 
 use super::{
     active, add_available, applied, attachment, available, edit_port, fail_step, lease, power, run,
@@ -16,7 +18,6 @@ use crate::handovers::with_key;
 use crate::occupants::{release, restore};
 use crate::standby::keep_after;
 use crate::world::{World, deployment};
-use bessemer_domain::model::order::Order;
 
 fn adopt() -> Action {
     Action::Adopt(deployment().into())

@@ -1,15 +1,14 @@
 //! The invariants that keep tenants apart, and the states of older versions that break them.
 
-use bessemer_domain::machine::rules::network::isolation::conflicts;
-use bessemer_domain::model::node::{BootOnce, ManagementChange};
-use bessemer_domain::queries::access::{View, check_change, check_console, check_console_input};
-use bessemer_domain::queries::network::may_start_agent;
+use bessemer_domain::bmc::{BootOnce, ManagementChange};
+use bessemer_domain::deployment::DeploymentSpec;
+use bessemer_domain::network::queries::may_start_agent;
+use bessemer_domain::network::rules::isolation::conflicts;
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::tenant::queries::{View, check_change, check_console, check_console_input};
 
 use super::*;
 use crate::handovers::{allocate, with_key};
-use bessemer_domain::model::node::DeploymentSpec;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::Order;
 
 fn own(world: &mut World, project: &str) -> Outcome {
     world.update(FieldChange::Owner(project.to_owned()))

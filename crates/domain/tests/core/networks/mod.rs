@@ -5,17 +5,17 @@ mod handovers;
 mod isolation;
 mod vifs;
 
+use bessemer_domain::bmc::PowerTarget;
 use bessemer_domain::model::ids::{NodeId, PortId, RestorationId};
-use bessemer_domain::model::network::{Attachment, Network};
-use bessemer_domain::model::node::{
-    FieldChange, NodeSpec, PowerTarget, ProvisionState, Step, StepReport,
-};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::port::{PortChange, PortSpec};
-use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::queries::effects::Effect;
-use bessemer_domain::queries::network::check_start;
+use bessemer_domain::network::port::{PortChange, PortSpec};
+use bessemer_domain::network::queries::check_start;
+use bessemer_domain::network::{Attachment, Network};
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::node::{FieldChange, NodeSpec, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::queries::Effect;
+use bessemer_domain::plan::{Step, StepReport};
+use bessemer_domain::site::SiteCommand;
 use bessemer_domain::{CommandBody, Event};
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -23,8 +23,6 @@ use uuid::Uuid;
 use crate::node_record::observe;
 use crate::standby::{deploy, keep_after};
 use crate::world::{Outcome, World, deployment};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
 
 const SWITCH: &str = "02:00:00:00:00:01";
 

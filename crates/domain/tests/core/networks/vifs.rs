@@ -1,6 +1,6 @@
 //! Tenants' Neutron ports.
 
-use bessemer_domain::model::network::Vif;
+use bessemer_domain::network::Vif;
 
 use super::*;
 

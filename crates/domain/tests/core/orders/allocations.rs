@@ -1,20 +1,17 @@
 //! Orders and rollouts that are conditional on an allocation.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::allocation::AllocationSpec;
+use bessemer_domain::allocation::AllocationSpec;
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
-use bessemer_domain::model::node::FieldChange;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::AllocationCondition;
-use bessemer_domain::queries::warnings::of_allocation;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::queries::warnings::of_allocation;
+use bessemer_domain::order::{Action, AllocationCondition, Order};
+use bessemer_domain::rollout::RolloutOptions;
 use uuid::Uuid;
 
 use super::image;
 use crate::rollouts;
-use crate::world::World;
-use crate::world::only_if;
-use bessemer_domain::model::order::Order;
-use bessemer_domain::model::rollout::RolloutOptions;
+use crate::world::{World, only_if};
 
 const JOB: AllocationId = AllocationId::new(Uuid::from_u128(0x200));
 

@@ -1,9 +1,8 @@
 //! A request is compared with the deployed system, regardless of which caller ordered it.
 
-use bessemer_domain::model::node::{ConfigDrive, DeployInterface, DeploymentSpec};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::Content;
-use bessemer_domain::queries::comparison::{Request, compare};
+use bessemer_domain::deployment::queries::{Request, compare};
+use bessemer_domain::deployment::{ConfigDrive, DeployInterface, DeploymentSpec};
+use bessemer_domain::order::{Action, Content};
 
 use super::{active, hinted, image, order};
 use crate::world::{World, requested};

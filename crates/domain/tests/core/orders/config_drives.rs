@@ -1,17 +1,15 @@
 //! Sealed config drives, and a rollout that gives each node its own network data.
 
 use bessemer_domain::ErrorKind;
-use bessemer_domain::model::node::{ConfigDrive, DriveHolder, DriveSlot, FieldChange};
-use bessemer_domain::model::rollout::RolloutSpec;
-use bessemer_domain::queries::warnings::of_network_cards;
+use bessemer_domain::deployment::{ConfigDrive, DriveHolder, DriveSlot};
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::DeployOptions;
+use bessemer_domain::order::queries::warnings::of_network_cards;
+use bessemer_domain::rollout::{RolloutOptions, RolloutSpec, RolloutWork};
 
 use super::*;
 use crate::rollouts;
-use crate::world::Outcome;
-use crate::world::with;
-use bessemer_domain::model::order::DeployOptions;
-use bessemer_domain::model::rollout::RolloutOptions;
-use bessemer_domain::model::rollout::RolloutWork;
+use crate::world::{Outcome, with};
 
 /// The core opens no part, so any text will do as a ciphertext.
 fn sealed(key: &str, part: &str) -> ConfigDrive {

@@ -2,7 +2,7 @@
 
 use bessemer_domain::Cause;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::queries::selection::Impact;
+use bessemer_domain::selector::queries::Impact;
 use uuid::Uuid;
 
 use super::*;

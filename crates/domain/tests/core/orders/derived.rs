@@ -1,8 +1,8 @@
 //! The installer's kernel and root's keys follow from the request, and are not stored in it.
 
-use bessemer_domain::model::node::{ConfigDrive, Installation, InstallationInput};
-use bessemer_domain::model::order::{Content, DeploymentInput, Reset, Source};
-use bessemer_domain::queries::comparison::{Request, compare};
+use bessemer_domain::deployment::queries::{Request, compare};
+use bessemer_domain::deployment::{ConfigDrive, Installation, InstallationInput};
+use bessemer_domain::order::{Content, DeploymentInput, Reset, Source};
 
 use super::*;
 use crate::world::{anaconda, bootc};

@@ -1,13 +1,13 @@
 //! One node holds each machine.
 
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::identity::SystemIdentity;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
-use bessemer_domain::model::node::{
-    FieldChange, NodeSpec, PowerState, ProvisionState, SystemIdentity,
-};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::network::port::MacAddress;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::node::{FieldChange, NodeSpec, ProvisionState};
+use bessemer_domain::order::Action;
 use bessemer_domain::{CommandBody, State};
 use serde_json::json;
 use uuid::Uuid;

@@ -1,14 +1,16 @@
 //! A rebuild inherits from the last intact deployment.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::bmc::PowerTarget;
+use bessemer_domain::deployment::{ConfigDrive, DeploymentSpec};
 use bessemer_domain::model::ids::RestorationId;
-use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, FieldChange, PowerTarget, Step};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::{Action, DeployOrder};
+use bessemer_domain::plan::Step;
 use uuid::Uuid;
 
 use super::{active, fail_at, hinted, image, order, raid_step, rebuild, with_ephemeral};
 use crate::world::{World, ramdisk};
-use bessemer_domain::model::order::DeployOrder;
 
 fn with_user_data(data: &str, spec: DeploymentSpec) -> DeploymentSpec {
     let drive = ConfigDrive { user_data: Some(data.to_owned()), ..ConfigDrive::default() };
@@ -88,7 +90,7 @@ fn only_a_request_that_names_the_step_deletes_volumes() {
         order(
             &mut world,
             Action::Rebuild(
-                request.map_or_else(bessemer_domain::model::order::DeployOrder::repeat, Into::into),
+                request.map_or_else(bessemer_domain::order::DeployOrder::repeat, Into::into),
             ),
         );
         assert_eq!(spec(&world).deploy_steps.len(), expected);

@@ -1,17 +1,16 @@
 //! The disk that a kickstart names.
 
+use bessemer_domain::deployment::KsTemplate;
+use bessemer_domain::disk::queries::{InstallerDisk, installer_disk};
+use bessemer_domain::disk::survey::{Contents, Source, Survey, SurveyedDisk};
+use bessemer_domain::inspection::Disk;
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::node::{Disk, FieldChange, KsTemplate};
-use bessemer_domain::model::survey::{Contents, Source, Survey, SurveyedDisk};
-use bessemer_domain::queries::disks::{InstallerDisk, installer_disk};
-use bessemer_domain::queries::warnings::of_installer_disk;
+use bessemer_domain::node::FieldChange;
+use bessemer_domain::order::queries::warnings::of_installer_disk;
+use bessemer_domain::order::{Action, Order, Part};
 
 use super::*;
-use crate::world::anaconda;
-use crate::world::with;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::Order;
-use bessemer_domain::model::order::Part;
+use crate::world::{anaconda, with};
 
 const SYSTEM: &str = "disk/by-id/wwn-0x5000c500a0000001";
 const DATA: &str = "disk/by-id/*[-_]DATA?2";

@@ -1,11 +1,13 @@
 //! The disk of an adopted system, and of a system that a deployment leaves behind.
 
-use bessemer_domain::model::node::{Disk, DiskPolicy, MachineFact};
-use bessemer_domain::model::survey::{
+use bessemer_domain::disk::DiskPolicy;
+use bessemer_domain::disk::queries::{known_after, python_agent_root, work};
+use bessemer_domain::disk::survey::{
     Contents, DiskPlan, DiskRules, Fate, ListedMedium, MediumKind, Source, Survey, SurveyedDisk,
     plan,
 };
-use bessemer_domain::queries::disks::{known_after, python_agent_root, work};
+use bessemer_domain::identity::MachineFact;
+use bessemer_domain::inspection::Disk;
 
 use super::*;
 
@@ -87,7 +89,7 @@ fn rebuild_to_another_disk_remembers_the_one_that_it_leaves() {
 #[test]
 fn deployment_after_an_undeployment_without_cleaning_leaves_the_old_disk_too() {
     let mut world = scenario();
-    world.update(bessemer_domain::model::node::FieldChange::AutomatedClean(Some(false))).unwrap();
+    world.update(bessemer_domain::node::FieldChange::AutomatedClean(Some(false))).unwrap();
     order(&mut world, Action::Undeploy);
     world.settle();
     order(&mut world, Action::Deploy(hinted("THIRD", image("new")).into()));

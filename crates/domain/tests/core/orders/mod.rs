@@ -17,20 +17,21 @@ mod systems;
 mod volumes;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::model::node::{
-    DeploymentSpec, Ephemeral, ImageInput, ImageSpec, PartitionLayout, PowerTarget, ProvisionState,
-    RequestedStep, Step,
+use bessemer_domain::bmc::PowerTarget;
+use bessemer_domain::deployment::{
+    DeploymentSpec, Ephemeral, ImageInput, ImageSpec, PartitionLayout,
 };
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::operation::Ending;
-use bessemer_domain::model::order::Action;
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::order::operation::Ending;
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::{RequestedStep, Step};
 use serde_json::json;
 
 use crate::node_record::observe;
 use crate::standby::fail;
 use crate::world::{World, deployment, requested};
-use bessemer_domain::model::order::Order;
 
 fn active(spec: DeploymentSpec) -> World {
     let mut world = World::available();

@@ -1,8 +1,9 @@
 //! Each order has its own result.
 
-use bessemer_domain::model::node::{PowerState, PowerTarget, Step};
-use bessemer_domain::model::operation::Ending;
-use bessemer_domain::model::order::Action;
+use bessemer_domain::bmc::{PowerState, PowerTarget};
+use bessemer_domain::order::Action;
+use bessemer_domain::order::operation::Ending;
+use bessemer_domain::plan::Step;
 use bessemer_domain::{CommandBody, State};
 
 use super::{active, ending, fail_at, image, order, power, rebuild};

@@ -1,22 +1,17 @@
 //! An order is held to the steps of its preview, with their arguments, until its last write.
 
-use bessemer_domain::model::node::{
-    DeploymentSpec, FieldChange, ImageInput, ImageSpec, ProvisionState, Step,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::rollout::RolloutSpec;
-use bessemer_domain::queries::preview::{bind, preview, preview_turn};
+use bessemer_domain::deployment::{DeploymentSpec, ImageInput, ImageSpec};
+use bessemer_domain::node::{FieldChange, ProvisionState};
+use bessemer_domain::order::queries::preview::{bind, preview, preview_turn};
+use bessemer_domain::order::{Action, Order, PreviewCondition};
+use bessemer_domain::plan::Step;
+use bessemer_domain::rollout::{RolloutSpec, RolloutWork};
 use bessemer_domain::{Command, CommandBody};
 use serde_json::json;
 
 use super::{active, image, raid_step};
 use crate::rollouts;
-use crate::world::only_if;
-use crate::world::with;
-use crate::world::{Outcome, World, custom_agent, requested};
-use bessemer_domain::model::order::Order;
-use bessemer_domain::model::order::PreviewCondition;
-use bessemer_domain::model::rollout::RolloutWork;
+use crate::world::{Outcome, World, custom_agent, only_if, requested, with};
 
 fn trial(world: &World, verb: Action) -> Command {
     let body = CommandBody::from(Order::new(world.subject, verb));

@@ -1,11 +1,11 @@
 //! The record of the system's disk, and its conversion from feature level 7.
 
-use bessemer_domain::model::Topic;
-use bessemer_domain::model::node::Disk;
-use bessemer_domain::model::survey::{
+use bessemer_domain::disk::queries::python_agent_root;
+use bessemer_domain::disk::survey::{
     ListedMedium, MediumKind, RootVolume, Source, Survey, SurveyedDisk,
 };
-use bessemer_domain::queries::disks::python_agent_root;
+use bessemer_domain::inspection::Disk;
+use bessemer_domain::model::Topic;
 
 use super::volumes::{disk, survey};
 use super::*;

@@ -1,11 +1,13 @@
 //! Orders are decided by the system on the machine, and not by the provision state.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::{
-    BootChangeCause, BootMode, DeploymentSpec, MachineFact, ProvisionState, Step,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::progress::Checkpoint;
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::deployment::DeploymentSpec;
+use bessemer_domain::identity::{BootChangeCause, MachineFact};
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::Step;
+use bessemer_domain::plan::progress::Checkpoint;
 
 use super::{active, fail_at, image, interrupt, order, raid_step, rebuild};
 use crate::standby::fail;

@@ -1,9 +1,10 @@
 //! Controller RAID as a step of a deployment.
 
-use bessemer_domain::model::node::{Disk, StepReport, StepResult, Volumes};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::survey::{Survey, SurveyedDisk};
-use bessemer_domain::queries::disks;
+use bessemer_domain::disk::survey::{Survey, SurveyedDisk};
+use bessemer_domain::disk::{self, Volumes};
+use bessemer_domain::inspection::Disk;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::plan::{StepReport, StepResult};
 
 use super::*;
 use crate::node_record::observe;
@@ -55,7 +56,7 @@ fn deployment_without_own_hints_goes_to_its_root_volume() {
 fn step_after_the_write_keeps_the_volume_of_the_system() {
     for (priority, kept) in [(90, 0), (70, 1)] {
         let world = in_raid_step(priority, image("new"));
-        assert_eq!(disks::system_disks(&world.state, world.node()).unwrap().len(), kept);
+        assert_eq!(disk::queries::system_disks(&world.state, world.node()).unwrap().len(), kept);
     }
 }
 
@@ -64,6 +65,6 @@ fn disk_is_chosen_again_after_a_change_of_volumes() {
     let mut world = in_raid_step(90, image("new"));
     complete(&mut world, None);
     assert_eq!(world.state.root_disk(world.node()), None);
-    let request = disks::root_request(&world.state, world.node());
+    let request = disk::queries::root_request(&world.state, world.node());
     assert_eq!(request.home_to_keep().unwrap().disk(), Some(&disk("SYSTEM")));
 }

@@ -1,7 +1,7 @@
 //! An erase report and a preview are compared with the machine.
 
-use bessemer_domain::model::erasure::{Erasure, Level, Medium, Outcome};
-use bessemer_domain::model::survey::{PreviewedDisks, account, uncleaned};
+use bessemer_domain::disk::erasure::{Erasure, Level, Medium, Outcome};
+use bessemer_domain::disk::survey::{PreviewedDisks, account, uncleaned};
 
 use super::*;
 

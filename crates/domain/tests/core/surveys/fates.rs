@@ -1,6 +1,6 @@
 //! Every medium gets a fate.
 
-use bessemer_domain::model::survey::{Access, Alias, Location};
+use bessemer_domain::disk::survey::{Access, Alias, Location};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Recognition of a disk in the listing of another boot.
 
-use bessemer_domain::model::survey::identity::{Recognized, id_hint, missing, recognize};
+use bessemer_domain::disk::survey::identity::{Recognized, id_hint, missing, recognize};
 
 use super::*;
 

@@ -9,12 +9,12 @@ mod protection;
 
 mod root_disk;
 
-use bessemer_domain::model::disks::Hints;
-use bessemer_domain::model::node::Disk;
-use bessemer_domain::model::survey::{
+use bessemer_domain::disk::selection::Hints;
+use bessemer_domain::disk::survey::{
     ArrayId, Bus, Contents, DiskPlan, DiskRules, Fate, KnownDisks, ListedMedium, MediumKind,
     Purpose, RootRequest, Shortfall, Source, Survey, SurveyedDisk, Work, plan,
 };
+use bessemer_domain::inspection::Disk;
 
 pub(crate) use self::orders::scenario;
 

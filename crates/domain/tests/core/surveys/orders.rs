@@ -1,10 +1,12 @@
 //! Surveys in the ledger.
 
+use bessemer_domain::deployment::DeploymentSpec;
+use bessemer_domain::disk;
 use bessemer_domain::model::Topic;
-use bessemer_domain::model::node::{DeploymentSpec, ProvisionState, Step};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::order::Part;
-use bessemer_domain::queries::disks;
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::order::Part;
+use bessemer_domain::plan::Step;
 use serde_json::json;
 
 use super::*;
@@ -28,7 +30,7 @@ pub(crate) fn scenario() -> World {
     world.begin(Step::Deploy);
     let stick = with(on(Bus::Usb, member("sda", "STICK", "old")), |it| it.removable = true);
     let survey = survey([stick, system("sdb", 8, "ROOT")]);
-    let work = disks::work(&world.state, world.node());
+    let work = disk::queries::work(&world.state, world.node());
     let fates = plan(&survey, &DiskRules::default(), &work).fates;
     let missing = vec![disk("sdb", 8, "DATA")];
     observe(&mut world, Observation::Surveyed { survey, missing, fates });
@@ -69,7 +71,7 @@ fn rebuild_that_leaves_its_disk_still_knows_the_replaced_system() {
     let mut world = active();
     let spec = DeploymentSpec { root_device: Hints::new(), ..deployment() };
     world.expect(rebuild(spec, |it| it.reset = [Part::RootDisk].into()));
-    let work = disks::work(&world.state, world.node());
+    let work = disk::queries::work(&world.state, world.node());
     let now = survey([data("sda", 8, "DATA"), system("sdb", 8, "ROOT")]);
     assert_eq!(outcome(plan(&now, &DiskRules::default(), &work)), "kept, written");
 }
@@ -93,7 +95,7 @@ fn cleaning_stops_if_another_disk_has_the_name_of_a_protected_one() {
         let [a, b, c] = serials;
         let before = [data("sda", 8, a), data("sdb", 16, b), data("sdc", 32, c)];
         let world = protected_by_name(name, &before);
-        let rules = disks::rules(&world.state, world.node()).unwrap();
+        let rules = disk::queries::rules(&world.state, world.node()).unwrap();
         assert_eq!(outcome(cleaning(&survey(before), &rules)), fates);
         let reordered = survey([data("sda", 32, c), data("sdb", 16, b), data("sdc", 8, a)]);
         assert_has(&outcome(cleaning(&reordered, &rules)), &["PROTECTED_DISK_MISSING"]);
@@ -103,7 +105,7 @@ fn cleaning_stops_if_another_disk_has_the_name_of_a_protected_one() {
 #[test]
 fn python_agent_gets_the_id_of_a_disk_that_is_protected_by_name() {
     let world = protected_by_name("/dev/sdb", &both());
-    let sent = disks::for_python_agent(&world.state, world.node());
+    let sent = disk::queries::for_python_agent(&world.state, world.node());
     let expected = json!([{"name": "/dev/sdb"}, {"serial": "DATA"}]);
     assert_eq!(sent.spec.properties["skip_block_devices"], expected);
 }
@@ -113,7 +115,7 @@ fn alternative_is_bound_when_its_disk_appears() {
     let mut world = protected_by_name("<or> /dev/sdb <or> /dev/sdc", &both());
     let [root, kept] = both();
     observe(&mut world, surveyed([root, kept.clone(), data("sdc", 8, "LATE")], &[]));
-    let rules = disks::rules(&world.state, world.node()).unwrap();
+    let rules = disk::queries::rules(&world.state, world.node()).unwrap();
     let reordered = survey([data("sda", 8, "LATE"), kept, system("sdc", 8, "ROOT")]);
     assert_has(&outcome(cleaning(&reordered, &rules)), &["PROTECTED_DISK_MISSING", "LATE"]);
 }

@@ -1,6 +1,6 @@
 //! `skip_block_devices` on both sides of a RAID controller.
 
-use bessemer_domain::model::survey::protection::{for_devices, on_controllers};
+use bessemer_domain::disk::survey::protection::{for_devices, on_controllers};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! The choice of the disk for a system.
 
-use bessemer_domain::model::survey::{
+use bessemer_domain::disk::survey::{
     Access, ArrayLabel, Home, Location, Place, Relocation, RootVolume, Writer,
 };
 

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::fault::refusal;
 use super::service::{Boot, Reply, merge};
+
 pub use archive::Archive;
 pub use behaviour::{Behaviour, Quirk};
 use tree::key;

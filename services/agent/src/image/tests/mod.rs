@@ -20,6 +20,7 @@ use bessemer_image::pack::{
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{PackSource, RawSource, WriteImageTask, WriteReport};
 use clap::Parser;
+use origin::{Fault, Origin};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -28,7 +29,6 @@ use crate::config::Config;
 use crate::disk::OpenDisk;
 use crate::machine::Machine;
 use crate::task::{Meter, TaskError};
-use origin::{Fault, Origin};
 
 const MIB: usize = 1 << 20;
 

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_proto::v1::Neighbour;
+use socket::Socket;
 
 use super::{attribute, network_interfaces};
-use socket::Socket;
 
 /// The beginning of the TLV with the port's VLAN: IEEE 802.1's identifier, and subtype 1.
 const PORT_VLAN: [u8; 4] = [0x00, 0x80, 0xc2, 0x01];

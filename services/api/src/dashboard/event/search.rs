@@ -7,9 +7,9 @@ use bessemer_domain::{EventRecord, Invalid, RequestError, Revision, State, Subje
 use bessemer_ledger::{Ledger, StoredEvent};
 
 use super::Fields;
-use crate::operations::event::filter;
-use crate::operations::ledger_error;
-use crate::operations::reference::NodeReference;
+use crate::handlers::event::filter;
+use crate::handlers::ledger_error;
+use crate::handlers::reference::NodeReference;
 
 /// Events that are read at once.
 const WINDOW: u64 = 1000;

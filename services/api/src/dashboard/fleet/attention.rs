@@ -3,16 +3,16 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use bessemer_domain::model::node::{MachineHealth, Node, ProvisionState};
-use bessemer_domain::queries::effects;
-use bessemer_domain::{Reason, State};
+use bessemer_domain::identity::MachineHealth;
+use bessemer_domain::node::{Node, ProvisionState};
+use bessemer_domain::{Reason, State, plan};
 use bessemer_wire::redact;
 use maud::{Markup, html};
 
 use crate::dashboard::layout::{Section, natural_key, with_code};
 use crate::dashboard::node::retry;
-use crate::operations::api::now;
-use crate::operations::diagnose::causes::{headline, pattern};
+use crate::handlers::api::now;
+use crate::handlers::diagnose::causes::{headline, pattern};
 
 const CAUSES_MAX: usize = 20;
 const NAMES_MAX: usize = 6;
@@ -50,7 +50,7 @@ pub(super) fn reasons(state: &State, node: &Node) -> String {
 
 /// Whether the node's step has used half of its time. `fleet.js` decides this as time passes.
 pub(super) fn is_late(state: &State, node: &Node) -> bool {
-    effects::waiting_on(state, node).is_some_and(|wait| {
+    plan::queries::waiting_on(state, node).is_some_and(|wait| {
         wait.until.is_some_and(|until| now().since(wait.since) * 2 > until.since(wait.since))
     })
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use axum::response::sse::Event;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::selector::Field;
+use bessemer_domain::selector::Field;
 use bessemer_domain::{Revision, Subject, Tip};
 use futures::stream::{self, Stream, StreamExt, unfold};
 use serde::Deserialize;

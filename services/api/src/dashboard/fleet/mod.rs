@@ -14,7 +14,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{Html, IntoResponse, Response};
 use bessemer_access::Who;
-use bessemer_domain::model::node::{Node, ProvisionState};
+use bessemer_domain::node::{Node, ProvisionState};
 use bessemer_domain::{RequestError, State as ClusterState, Tip};
 use maud::{Markup, html};
 use serde::Deserialize;

@@ -1,8 +1,8 @@
 //! The compact form of a node for the map and the table.
 
-use bessemer_domain::model::node::{HardwareType, Node, PowerState, ProvisionState};
-use bessemer_domain::queries::effects;
-use bessemer_domain::{State, Timestamp};
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::node::{HardwareType, Node, ProvisionState};
+use bessemer_domain::{State, Timestamp, plan};
 use bessemer_wire::{quantity, redact};
 use serde_json::{Value, json};
 
@@ -27,7 +27,7 @@ pub(super) fn snapshot(state: &State, view: &View) -> Value {
 /// until, details, search terms, group on the map]`. Times are milliseconds since 1970, or 0 for
 /// none. Flags: 1 in maintenance, 2 has an error, 4 is drawn as failed.
 pub(super) fn row(state: &State, view: &View, node: &Node) -> Value {
-    let wait = effects::waiting_on(state, node);
+    let wait = plan::queries::waiting_on(state, node);
     let (what, since, until) = match &wait {
         Some(wait) => {
             (wait.what.as_str(), milliseconds(wait.since), wait.until.map_or(0, milliseconds))

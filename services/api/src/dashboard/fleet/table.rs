@@ -1,8 +1,7 @@
 //! The table of nodes, as it is without scripts. `fleet.js` draws the same rows.
 
-use bessemer_domain::State;
-use bessemer_domain::model::node::Node;
-use bessemer_domain::queries::effects;
+use bessemer_domain::node::Node;
+use bessemer_domain::{State, plan};
 use bessemer_wire::time;
 use maud::{Markup, html};
 
@@ -38,7 +37,7 @@ fn cells(state: &State, node: &Node) -> [String; 13] {
         node.provision.state.to_string(),
         format!("{:020}", u64::MAX - node.provision.since.as_micros()),
         if failure.is_empty() {
-            effects::waiting_on(state, node).map(|wait| wait.what).unwrap_or_default()
+            plan::queries::waiting_on(state, node).map(|wait| wait.what).unwrap_or_default()
         } else {
             failure
         },

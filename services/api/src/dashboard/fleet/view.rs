@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::model::node::Node;
-use bessemer_domain::model::selector::{Field, NodeKey, Selector};
-use bessemer_domain::queries::mistakes::of_selector;
+use bessemer_domain::node::Node;
+use bessemer_domain::node::queries::of_selector;
+use bessemer_domain::selector::{Field, NodeKey, Selector};
 use bessemer_domain::{Invalid, State};
 use bessemer_wire::filter::selector_from_proto;
 use bessemer_wire::redact;

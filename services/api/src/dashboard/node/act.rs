@@ -1,11 +1,11 @@
 //! Runs the operation that a node's form asks for.
 
-use axum::Extension;
-use axum::Form;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
+use axum::{Extension, Form};
 use bessemer_access::Who;
-use bessemer_domain::model::node::{JsonMap, Verb};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::Verb;
 use bessemer_domain::{Invalid, RequestError};
 use bessemer_proto::v1;
 
@@ -13,8 +13,8 @@ use super::form::{self, Fields};
 use super::verb::Action;
 use crate::dashboard::Shared;
 use crate::dashboard::problem::Problem;
-use crate::operations::api::Api;
-use crate::operations::caller::Requester;
+use crate::handlers::api::Api;
+use crate::handlers::caller::Requester;
 
 /// `POST /nodes/{node}/{action}`: runs the action and redirects to the node. A refusal shows the
 /// form again.

@@ -5,7 +5,8 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::RequestError;
-use bessemer_domain::model::node::{HardwareType, JsonMap, Node};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::{HardwareType, Node};
 use bessemer_proto::v1;
 use bessemer_wire::json;
 use maud::html;
@@ -15,7 +16,7 @@ use uuid::Uuid;
 use crate::dashboard::layout::{Page, Tab, input};
 use crate::dashboard::problem::Problem;
 use crate::dashboard::{Dashboard, Shared};
-use crate::operations::caller::Requester;
+use crate::handlers::caller::Requester;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]

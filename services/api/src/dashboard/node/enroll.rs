@@ -5,15 +5,15 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
-use bessemer_domain::model::node::HardwareType;
+use bessemer_domain::node::HardwareType;
 use bessemer_domain::{ErrorCode, Reason};
 use bessemer_proto::v1;
 
 use super::edit::{Fields, page};
 use crate::dashboard::Shared;
 use crate::dashboard::problem::Problem;
-use crate::operations::api::Api;
-use crate::operations::caller::Requester;
+use crate::handlers::api::Api;
+use crate::handlers::caller::Requester;
 
 /// `GET /enroll`
 pub(in crate::dashboard) async fn form(State(dashboard): Shared) -> Response {

@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use crate::dashboard::Shared;
 use crate::dashboard::layout::{Page, Tab};
 use crate::dashboard::problem::Problem;
-use crate::operations::caller::Requester;
+use crate::handlers::caller::Requester;
 
 #[derive(serde::Deserialize)]
 pub(crate) struct Selection {

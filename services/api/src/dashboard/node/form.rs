@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::Html;
 use bessemer_access::Who;
-use bessemer_domain::model::node::Verb;
+use bessemer_domain::node::Verb;
 use bessemer_wire::ssh_key;
 use maud::{Markup, html};
 use serde::Deserialize;

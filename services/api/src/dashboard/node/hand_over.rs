@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
-use bessemer_domain::model::node::Node;
+use bessemer_domain::node::Node;
 use bessemer_domain::{Invalid, RequestError};
 use bessemer_proto::{message, v1};
 use maud::{Markup, html};
@@ -16,7 +16,7 @@ use super::many::selected;
 use crate::dashboard::layout::{Page, Tab, input};
 use crate::dashboard::problem::Problem;
 use crate::dashboard::{Dashboard, Shared};
-use crate::operations::caller::Requester;
+use crate::handlers::caller::Requester;
 
 /// The name in the choice of actions.
 pub(super) const NAME: &str = "hand-over";

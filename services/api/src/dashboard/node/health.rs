@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 
 use crate::dashboard::Dashboard;
 use crate::dashboard::layout::ago;
-use crate::operations::caller::Requester;
+use crate::handlers::caller::Requester;
 
 /// How long a page caches the conductor's response.
 const REFRESH: Duration = Duration::from_secs(10);

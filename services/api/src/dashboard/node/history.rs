@@ -17,7 +17,7 @@ pub(super) struct Read<'a> {
 /// Decodes the events, skipping those that this version cannot read.
 pub(super) fn read(events: &[StoredEvent]) -> Vec<Read<'_>> {
     let read = |stored| {
-        Some(Read { record: crate::operations::event::filter::record(stored).ok()?, stored })
+        Some(Read { record: crate::handlers::event::filter::record(stored).ok()?, stored })
     };
     events.iter().filter_map(read).collect()
 }

@@ -11,7 +11,7 @@ use maud::html;
 use crate::dashboard::Shared;
 use crate::dashboard::layout::{Page, Tab};
 use crate::dashboard::problem::Problem;
-use crate::operations::caller::Requester;
+use crate::handlers::caller::Requester;
 
 #[derive(serde::Deserialize, Default)]
 #[serde(default)]

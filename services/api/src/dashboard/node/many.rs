@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::queries::selection::describe_skip;
-use bessemer_domain::{Cause, Invalid, RequestError};
-
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
-use bessemer_domain::model::node::{Node, Verb};
+use bessemer_domain::node::{Node, Verb};
+use bessemer_domain::selector::queries::describe_skip;
+use bessemer_domain::{Cause, Invalid, RequestError};
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
 use uuid::Uuid;

@@ -6,9 +6,10 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::RequestError;
-use bessemer_domain::model::network::{Backend, SWITCHPORT, Switchport};
-use bessemer_domain::model::node::{JsonMap, implementations};
-use bessemer_domain::model::port::Port;
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::network::port::Port;
+use bessemer_domain::network::{Backend, SWITCHPORT, Switchport};
+use bessemer_domain::node::implementations;
 use bessemer_proto::v1;
 use bessemer_wire::{json, network};
 use maud::{Markup, html};
@@ -20,7 +21,7 @@ use super::{NodeData, panels};
 use crate::dashboard::layout::{Page, Tab, code, facts, input, text};
 use crate::dashboard::problem::Problem;
 use crate::dashboard::{Dashboard, Shared};
-use crate::operations::caller::Requester;
+use crate::handlers::caller::Requester;
 
 const LINK_KEYS: [&str; 3] = ["switch_id", "port_id", "switch_info"];
 
@@ -126,7 +127,7 @@ async fn apply(
         }
         Change::Port => {
             let find = |state: &bessemer_domain::State| {
-                crate::operations::resource::find(state.ports(), &fields.port).cloned()
+                crate::handlers::resource::find(state.ports(), &fields.port).cloned()
             };
             let request = port_update(&api.ledger.look(find)?, fields)?;
             api.update_port(requester, request).await.map(drop)

@@ -1,12 +1,12 @@
 //! A node's recent operations, each with its result and a link to its log.
 
-use bessemer_domain::model::operation::{Ending, Operation};
+use bessemer_domain::order::operation::{Ending, Operation};
 use bessemer_wire::{quantity, redact, time};
 use maud::{Markup, html};
 
 use crate::dashboard::layout::{self, with_code};
 use crate::dashboard::phase::Phase;
-use crate::operations::diagnose::causes::headline;
+use crate::handlers::diagnose::causes::headline;
 
 pub(super) const SHOWN_MAX: usize = 10;
 

@@ -11,7 +11,7 @@ use crate::dashboard::chart;
 use crate::dashboard::layout::{
     self, ago, code, facts as list, lasting, state_chip, text, until, with_code,
 };
-use crate::operations::diagnose::causes::headline;
+use crate::handlers::diagnose::causes::headline;
 
 /// Name, state and actions.
 pub(super) fn head(known: &NodeData, may_act: bool) -> Markup {

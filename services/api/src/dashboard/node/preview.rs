@@ -3,7 +3,7 @@
 use bessemer_access::Who;
 use bessemer_domain::RequestError;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::Verb;
+use bessemer_domain::node::Verb;
 use bessemer_proto::v1;
 use bessemer_wire::preview::{DISK_COLUMNS, disk_rows, summary};
 use bessemer_wire::redact;
@@ -14,8 +14,8 @@ use super::act::{order, with_form_labels};
 use super::form::Fields;
 use super::verb::Action;
 use crate::dashboard::remedies::in_dashboard;
-use crate::operations::api::Api;
-use crate::operations::caller::Requester;
+use crate::handlers::api::Api;
+use crate::handlers::caller::Requester;
 
 const AT_ONCE: usize = 64;
 
@@ -111,7 +111,7 @@ async fn preview(
     }
     if preview.is_unverifiable {
         // The page always sends the facts, and has no way to omit them.
-        preview.facts = bessemer_domain::queries::preview::without_fates(&preview.facts);
+        preview.facts = bessemer_domain::order::queries::preview::without_fates(&preview.facts);
     }
     if lacks_image || !fields.preview {
         // The last part binds the image, which is yet to be chosen.

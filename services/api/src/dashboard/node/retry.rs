@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use bessemer_domain::State;
-use bessemer_domain::model::node::{Node, PowerTarget, ProvisionState, Verb};
-use bessemer_domain::model::operation::{Ending, Operation, OperationKind};
+use bessemer_domain::bmc::PowerTarget;
+use bessemer_domain::node::{Node, ProvisionState, Verb};
+use bessemer_domain::order::operation::{Ending, Operation, OperationKind};
 use maud::{Markup, html};
 
 use super::many::NODES_MAX;

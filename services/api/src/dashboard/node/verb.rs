@@ -1,7 +1,7 @@
 //! The actions on a node's page.
 
-use bessemer_domain::model::node::{ProvisionState, Verb};
-use bessemer_domain::queries::selection::Impact;
+use bessemer_domain::node::{ProvisionState, Verb};
+use bessemer_domain::selector::queries::Impact;
 use bessemer_proto::v1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::ProvisionState;
+use bessemer_domain::node::ProvisionState;
 use bessemer_domain::{Event, Timestamp};
 use bessemer_wire::quantity;
 use maud::{Markup, html};
 
 use super::history::Read;
 use crate::dashboard::phase::Phase;
-use crate::operations::api::now;
+use crate::handlers::api::now;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Bar {

@@ -18,9 +18,8 @@ use bessemer_runtime::tls::Peer;
 use maud::html;
 use serde::Deserialize;
 
-use super::live;
 use super::problem::Problem;
-use super::{Dashboard, Shared, layout};
+use super::{Dashboard, Shared, layout, live};
 
 /// The prefix makes browsers insist on TLS and on this host alone (RFC 6265bis, 4.1.3.2).
 const COOKIE: &str = "__Host-bessemer-token";

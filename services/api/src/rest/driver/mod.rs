@@ -7,18 +7,18 @@ use std::collections::BTreeMap;
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::model::node::{BootInterface, HardwareType, implementations};
-use bessemer_domain::model::site::settings;
+use bessemer_domain::boot::BootInterface;
+use bessemer_domain::node::{HardwareType, implementations};
+use bessemer_domain::site::settings;
 use serde_json::{Value, json};
 
-use super::Shared;
-use super::answer;
 use super::asked::RequestContext;
 use super::fault::Fault;
 use super::node::interfaces::{KINDS, hardware_type, kind};
 use super::query::Query;
 use super::shown::Links;
-use crate::operations::api::Freshness;
+use super::{Shared, answer};
+use crate::handlers::api::Freshness;
 
 /// The microversions that introduced these features.
 const RAID_SINCE: u16 = 12;

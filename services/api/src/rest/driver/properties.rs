@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::model::node::HardwareType;
+use bessemer_domain::node::HardwareType;
 
 /// A key and its description.
 type Property = (&'static str, &'static str);

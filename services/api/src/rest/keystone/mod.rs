@@ -23,7 +23,7 @@ use self::service::{KeystoneError, Service};
 use self::token::Mapping;
 use super::answer;
 use super::fault::Fault;
-use crate::operations::api::now;
+use crate::handlers::api::now;
 
 /// The most concurrent validations. Other requests wait, and may then find their token in the
 /// cache.

@@ -4,12 +4,12 @@
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bessemer_domain::model::node::BootOnce;
+use bessemer_domain::bmc::BootOnce;
 use bessemer_proto::v1;
 use serde_json::{Value, json};
 
 use super::{reference, set_field};
-use crate::operations::api::Freshness;
+use crate::handlers::api::Freshness;
 use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;

@@ -9,7 +9,7 @@ use reqwest::redirect::Policy;
 use reqwest::{StatusCode, Url};
 use serde_json::Value;
 
-use crate::operations::instance_info::config_drive::{read, volume};
+use crate::handlers::instance_info::config_drive::{read, volume};
 use crate::rest::body::PROVISION_BYTES_MAX;
 use crate::rest::fault::Fault;
 

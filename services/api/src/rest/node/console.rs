@@ -3,12 +3,11 @@
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
+use bessemer_proto::v1;
 use serde_json::json;
 
-use bessemer_proto::v1;
-
 use super::{reference, set_field};
-use crate::operations::api::Freshness;
+use crate::handlers::api::Freshness;
 use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;

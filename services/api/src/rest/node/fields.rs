@@ -1,11 +1,12 @@
 //! A node's fields: name, first microversion and accessor.
 
-use bessemer_domain::State;
-use bessemer_domain::Timestamp;
-use bessemer_domain::model::node::{
-    BootMode, Fault, INJECTED_FILES, JsonMap, Node, PlanKind, PowerState, PowerTarget,
-    ProvisionState, StepStatus, change_private_map,
-};
+use bessemer_domain::bmc::{PowerState, PowerTarget};
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::deployment::{INJECTED_FILES, change_private_map};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::{Fault, Node, ProvisionState};
+use bessemer_domain::plan::{PlanKind, StepStatus};
+use bessemer_domain::{State, Timestamp};
 use bessemer_runtime::text::legacy;
 use bessemer_wire::{mask, redact};
 use serde_json::{Value, json};
@@ -13,7 +14,7 @@ use uuid::Uuid;
 
 use super::interfaces::{hardware_type, kind};
 use super::raid;
-use crate::operations::instance_info::deploy_interface;
+use crate::handlers::instance_info::deploy_interface;
 use crate::rest::resource::{Context, Field, Resource};
 use crate::rest::shown::{FieldValue, Links, optional, text, texts};
 

@@ -1,11 +1,11 @@
 //! Ironic's filter parameters for node lists.
 
-use bessemer_domain::model::node::{Node, ProvisionState};
+use bessemer_domain::node::{Node, ProvisionState};
 
 use super::CHILDREN_SINCE;
 use super::fields::fault;
 use super::interfaces::driver;
-use crate::operations::project::is_seen;
+use crate::handlers::project::is_seen;
 use crate::rest::fault::Fault;
 use crate::rest::query::{Query, flag};
 use crate::rest::resource::Context;

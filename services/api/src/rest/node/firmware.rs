@@ -1,24 +1,24 @@
 //! `…/bios`, `…/firmware` and `…/states/secure_boot`: the firmware and boot settings that the BMC
 //! last reported.
 
-use crate::rest::query::Query;
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::model::node::{Firmware, FirmwareComponent, ProvisionState};
+use bessemer_domain::firmware::{Firmware, FirmwareComponent};
+use bessemer_domain::node::ProvisionState;
 use bessemer_proto::v1;
 use bessemer_wire::json;
 use serde_json::{Map, Value, json};
 
 use super::reference;
-use crate::operations::api::Freshness;
-use crate::rest::Shared;
-use crate::rest::answer;
+use crate::handlers::api::Freshness;
 use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
+use crate::rest::query::Query;
 use crate::rest::shown::{FieldValue, Links};
+use crate::rest::{Shared, answer};
 
 /// The microversions that introduced these features.
 const BIOS_SINCE: u16 = 40;

@@ -2,8 +2,8 @@
 
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::{Subject, Timestamp};
 use bessemer_ledger::Ledger;
 use bessemer_wire::event::masked_record;
@@ -12,16 +12,15 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::reference;
-use crate::operations::api::Freshness;
-use crate::operations::ledger_error;
-use crate::operations::project::{ProjectEvents, check_owner};
-use crate::rest::Shared;
-use crate::rest::answer;
+use crate::handlers::api::Freshness;
+use crate::handlers::ledger_error;
+use crate::handlers::project::{ProjectEvents, check_owner};
 use crate::rest::asked::RequestContext;
 use crate::rest::fault::Fault;
 use crate::rest::listing::LIMIT_MAX;
 use crate::rest::query::Query;
 use crate::rest::shown::FieldValue;
+use crate::rest::{Shared, answer};
 
 /// The microversions that introduced history, and states in its entries.
 const SINCE: u16 = 78;

@@ -8,7 +8,7 @@ use bessemer_proto::v1;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::operations::reference::new_id;
+use crate::handlers::reference::new_id;
 use crate::rest::Shared;
 use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;

@@ -1,6 +1,6 @@
 //! Hardware types and their interfaces, by Ironic's names.
 
-use bessemer_domain::model::node::HardwareType;
+use bessemer_domain::node::HardwareType;
 
 /// The field and first microversion of each interface except `deploy` and `boot`.
 pub(in crate::rest) const KINDS: &[(&str, u16)] = &[

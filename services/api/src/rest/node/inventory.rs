@@ -2,21 +2,19 @@
 
 use axum::extract::Path;
 use axum::response::Response;
-use bessemer_domain::model::inspection::inventory_json;
-use bessemer_domain::model::node::Inventory;
+use bessemer_domain::inspection::{Inventory, inventory_json};
 use bessemer_proto::v1;
 use prost::Message;
 use serde_json::{Map, Value, json};
 
 use super::reference;
-use crate::operations::api::Freshness;
-use crate::operations::project::check_owner;
-use crate::rest::Shared;
-use crate::rest::answer;
+use crate::handlers::api::Freshness;
+use crate::handlers::project::check_owner;
 use crate::rest::asked::RequestContext;
 use crate::rest::body::BYTES_MAX;
 use crate::rest::fault::Fault;
 use crate::rest::value::whole;
+use crate::rest::{Shared, answer};
 
 /// The version of the API that has inventories.
 const SINCE: u16 = 81;

@@ -5,14 +5,13 @@ use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::model::node::{IndicatorState, Management, ManagementChange};
+use bessemer_domain::bmc::{IndicatorState, Management, ManagementChange};
 use bessemer_proto::v1;
 use serde_json::{Value, json};
 
 use super::reference;
-use crate::operations::api::Freshness;
-
-use crate::operations::project::view;
+use crate::handlers::api::Freshness;
+use crate::handlers::project::view;
 use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;

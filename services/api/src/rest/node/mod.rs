@@ -23,14 +23,12 @@ pub(super) mod vif;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use self::instance::Association;
-use super::version::Microversion;
 use axum::extract::{Path, Query as Pairs};
 use axum::http::header::{ETAG, LOCATION, WARNING};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{HardwareType, Node};
+use bessemer_domain::node::{HardwareType, Node};
 use bessemer_domain::{CommandBody, ErrorCode, State, Subject};
 use bessemer_proto::v1;
 use prost_types::FieldMask;
@@ -38,19 +36,19 @@ use serde_json::{Value, json};
 
 use self::fields::NODE;
 use self::filter::Filter;
+use self::instance::Association;
 use self::settings::{Draft, setting};
-use super::Shared;
-use super::answer;
 use super::asked::RequestContext;
 use super::body::Body;
 use super::fault::Fault;
 use super::patch::Patch;
 use super::query::Query;
 use super::resource::{Columns, Context};
-use crate::operations::api::Freshness;
-use crate::operations::project::is_seen;
-use crate::operations::project::view;
-use crate::operations::reference::NodeReference;
+use super::version::Microversion;
+use super::{Shared, answer};
+use crate::handlers::api::Freshness;
+use crate::handlers::project::{is_seen, view};
+use crate::handlers::reference::NodeReference;
 
 /// The microversion that introduced child nodes.
 const CHILDREN_SINCE: u16 = 83;

@@ -2,8 +2,9 @@
 //! single fields and keys, so that concurrent patches of different keys do not overwrite each
 //! other.
 
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{JsonMap, Node};
+use bessemer_domain::node::Node;
 use bessemer_domain::{CommandBody, ErrorKind, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::mask::MASK;
@@ -14,8 +15,7 @@ use super::fields::NODE;
 use super::instance::Association;
 use super::interfaces::{KINDS, kind};
 use super::settings::{self, Draft, Setting, setting};
-use crate::operations::project::check_change;
-use crate::operations::project::{check_owner, view};
+use crate::handlers::project::{check_change, check_owner, view};
 use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;

@@ -2,9 +2,9 @@
 
 use axum::extract::Path;
 use axum::http::StatusCode;
-use bessemer_domain::model::node::{
-    JsonMap, Node, RaidArray, RaidConfig, RaidError, RaidLayout, RaidVolume,
-};
+use bessemer_domain::disk::{RaidArray, RaidConfig, RaidError, RaidLayout, RaidVolume};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::Node;
 use bessemer_proto::v1;
 use bessemer_wire::json;
 use serde_json::{Value, json};

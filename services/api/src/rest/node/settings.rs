@@ -1,6 +1,6 @@
 //! The writable fields of a node, and their mapping to the spec.
 
-use bessemer_domain::model::node::BOOT_ALIASES;
+use bessemer_domain::node::BOOT_ALIASES;
 use bessemer_proto::v1;
 use bessemer_wire::json;
 use prost_types::Struct;

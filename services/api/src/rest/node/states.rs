@@ -6,26 +6,25 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::model::node::{Node, Verb};
+use bessemer_domain::node::{Node, Verb};
+use bessemer_domain::order::{DeployRequest, DeployVerb, Origin};
 use bessemer_proto::v1;
+use bessemer_wire::deployment::input_from_proto;
 use bessemer_wire::step_list;
 use serde_json::{Map, Value};
 
 use super::fields::{NODE, STATES};
 use super::{config_drive, reference};
-use crate::operations::api::{Api, Freshness};
-use crate::operations::instance_info::{self, Malformed, ProvisionExtras, has_stored_drive};
-use crate::operations::node::order::{Checks, OrderRequest, Requested};
-use crate::operations::project::{View, check_replacement, view};
-use crate::rest::Shared;
-use crate::rest::answer;
+use crate::handlers::api::{Api, Freshness};
+use crate::handlers::instance_info::{self, Malformed, ProvisionExtras, has_stored_drive};
+use crate::handlers::node::order::{Checks, OrderRequest, Requested};
+use crate::handlers::project::{View, check_replacement, view};
 use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::resource::Context;
 use crate::rest::value::{Fields, flag};
-use bessemer_domain::model::order::{DeployRequest, DeployVerb, Origin};
-use bessemer_wire::deployment::input_from_proto;
+use crate::rest::{Shared, answer};
 
 /// The microversion that introduced soft power actions and timeouts.
 const SOFT_POWER_SINCE: u16 = 27;

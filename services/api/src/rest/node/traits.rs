@@ -4,17 +4,16 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::model::node::Trait;
+use bessemer_domain::node::Trait;
 use bessemer_proto::v1;
 use serde_json::{Value, json};
 
 use super::{fields, reference, set_field};
-use crate::operations::api::Freshness;
-use crate::rest::Shared;
-use crate::rest::answer;
+use crate::handlers::api::Freshness;
 use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
+use crate::rest::{Shared, answer};
 
 const SINCE: u16 = 37;
 

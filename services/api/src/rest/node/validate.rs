@@ -2,19 +2,19 @@
 
 use axum::extract::Path;
 use axum::response::Response;
-use bessemer_domain::model::node::{DeployInterface, Node};
+use bessemer_domain::deployment::DeployInterface;
+use bessemer_domain::node::Node;
 use bessemer_wire::redact;
 use serde_json::{Map, Value, json};
 
 use super::interfaces::KINDS;
 use super::reference;
-use crate::operations::api::Freshness;
-use crate::operations::instance_info::{deploy_interface, described_deployment};
-use crate::operations::validation::Obstacles;
-use crate::rest::Shared;
-use crate::rest::answer;
+use crate::handlers::api::Freshness;
+use crate::handlers::instance_info::{deploy_interface, described_deployment};
+use crate::handlers::validation::Obstacles;
 use crate::rest::asked::RequestContext;
 use crate::rest::fault::Fault;
+use crate::rest::{Shared, answer};
 
 /// `GET /v1/nodes/{node}/validate`
 pub(in crate::rest) async fn validate(
@@ -56,7 +56,7 @@ fn without_work(node: &Node, field: &str) -> (String, Value) {
     }
     if interface == "raid"
         && node.spec.target_raid_config.is_some()
-        && let Err(problem) = bessemer_domain::queries::readiness::check_raid(node, true)
+        && let Err(problem) = bessemer_domain::order::queries::readiness::check_raid(node, true)
     {
         return (interface, json!({ "result": false, "reason": problem.message }));
     }

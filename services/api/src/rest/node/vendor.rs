@@ -9,8 +9,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::reference;
-use crate::operations::api::Freshness;
-use crate::operations::project;
+use crate::handlers::api::Freshness;
+use crate::handlers::project;
 use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;

@@ -2,23 +2,23 @@
 //!
 //! As in Ironic, a network interface without VIFs accepts every request and attaches nothing.
 
+use axum::extract::Path;
+use axum::http::StatusCode;
+use axum::response::Response;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::network::{Backend, Vif};
+use bessemer_proto::v1;
+use serde_json::{Value, json};
+
 use super::reference;
-use crate::operations::api::Freshness;
-use crate::operations::project::View;
-use crate::rest::Shared;
-use crate::rest::answer;
+use crate::handlers::api::Freshness;
+use crate::handlers::project::View;
 use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::resource::Context;
 use crate::rest::value::Fields;
-use axum::extract::Path;
-use axum::http::StatusCode;
-use axum::response::Response;
-use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::network::{Backend, Vif};
-use bessemer_proto::v1;
-use serde_json::{Value, json};
+use crate::rest::{Shared, answer};
 
 const SINCE: u16 = 28;
 

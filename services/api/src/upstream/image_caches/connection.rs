@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bessemer_access::{ClusterChannel as Channel, OwnCluster};
-use bessemer_domain::model::site::Site;
+use bessemer_domain::site::Site;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use futures::FutureExt;
 use tokio::time::{sleep, timeout};

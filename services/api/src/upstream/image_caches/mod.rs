@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_access::ClusterChannel as Channel;
-use bessemer_domain::model::site::Site;
 use bessemer_domain::process::rendezvous::preference;
+use bessemer_domain::site::Site;
 use bessemer_domain::{ErrorKind, Invalid, RequestError};
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;

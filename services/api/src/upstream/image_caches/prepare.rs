@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::site::ports;
+use bessemer_domain::site::ports;
 use bessemer_proto::v1::image_upload_service_client::ImageUploadServiceClient;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_proto::{message, v1};

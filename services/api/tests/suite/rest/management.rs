@@ -1,7 +1,7 @@
 //! A node's subresources: indicator, virtual media, children, and unsupported ones.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::{ManagementChange, ManagementRequest};
+use bessemer_domain::bmc::{ManagementChange, ManagementRequest};
 use serde_json::{Value, json};
 
 use super::Ironic;

@@ -1,7 +1,7 @@
 //! The requests of Metal3's baremetal-operator.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::StepResult;
+use bessemer_domain::plan::StepResult;
 use bessemer_proto::v1;
 use serde_json::{Value, json};
 

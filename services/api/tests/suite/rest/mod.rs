@@ -10,7 +10,7 @@ mod management;
 mod metal3;
 mod resources;
 
-use bessemer_domain::model::node::StepResult;
+use bessemer_domain::plan::StepResult;
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -1,6 +1,8 @@
 //! Ports, templates, shards, firmware and the other resources beside nodes and allocations.
 
-use bessemer_domain::model::node::{Firmware, FirmwareComponent, PowerState, StepResult};
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::firmware::{Firmware, FirmwareComponent};
+use bessemer_domain::plan::StepResult;
 use bessemer_proto::v1::GetTemplateRequest;
 use futures::future::join_all;
 use prost_types::value::Kind;

@@ -5,8 +5,8 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_domain::agent::{Argument, ArgumentType, OfferedStep};
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Argument, ArgumentType, OfferedStep};
 use bessemer_domain::process::task::TaskEnd;
 use bessemer_domain::{Reason, State};
 use bessemer_proto::v1::start_task::Task;

@@ -4,10 +4,14 @@
 use std::time::Instant;
 
 use bessemer_domain::Reason;
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::boot::queries::boot_mode;
+use bessemer_domain::deployment::Deployment;
+use bessemer_domain::disk::queries::for_python_agent;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{BootMode, Deployment, JsonMap, Node, PlanKind};
-use bessemer_domain::queries::boot_mode;
-use bessemer_domain::queries::disks::for_python_agent;
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::PlanKind;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Done;
 use bessemer_proto::v1::write_image_task::Source;
@@ -18,7 +22,6 @@ use bessemer_proto::v1::{
 use bessemer_runtime::chain;
 use bessemer_wire::mask;
 use bessemer_wire::python_agent::node_json;
-
 use serde_json::{Value, json};
 
 use super::commands::{CommandError, Commands};

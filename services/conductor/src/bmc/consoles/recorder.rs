@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::Step;
-use bessemer_domain::model::site::settings;
+use bessemer_domain::plan::Step;
+use bessemer_domain::site::settings;
 use bessemer_hardware::SerialConsole;
 use bessemer_runtime::chain;
 use bessemer_runtime::text::legacy::NO_CONSOLE;

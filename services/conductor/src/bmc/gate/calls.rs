@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::{BootMode, JsonMap, SeenBoot};
-use bessemer_domain::queries::network::check_start;
+use bessemer_domain::boot::{BootMode, SeenBoot};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::network::queries::check_start;
+use bessemer_hardware as hardware;
 use bessemer_hardware::redfish::Finding;
 use bessemer_hardware::{
-    self as hardware, BootDevice, Firmware, FirmwareChange, FirmwareFile, HardwareError,
-    HealthReport, Indicator, PendingSettings, SerialConsole, StagedTask, Subscriptions, Summary,
-    SystemInfo, Traces, Update, UpdateRules, Upkeep, Volume, WantedVolume, Written,
+    BootDevice, Firmware, FirmwareChange, FirmwareFile, HardwareError, HealthReport, Indicator,
+    PendingSettings, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Traces, Update,
+    UpdateRules, Upkeep, Volume, WantedVolume, Written,
 };
 
 use super::{Bmc, Medium, boot_mode_to_hardware};

@@ -5,12 +5,15 @@ mod calls;
 use std::sync::Arc;
 
 use bessemer_domain::State;
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::boot::url_secrets::UrlSecrets;
 use bessemer_domain::model::ids::{ConductorId, NodeId, PlanId};
-use bessemer_domain::model::node::{BootMode, Node, NodeSpec, StepStatus};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::url_secrets::UrlSecrets;
-use bessemer_domain::queries::network::may_start_agent;
-use bessemer_hardware::{self as hardware, HardwareError, Scope};
+use bessemer_domain::network::queries::may_start_agent;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::node::{Node, NodeSpec};
+use bessemer_domain::plan::StepStatus;
+use bessemer_hardware as hardware;
+use bessemer_hardware::{HardwareError, Scope};
 
 use super::identity::{self, BmcError, Permit, Unidentified};
 use crate::cluster::Cluster;

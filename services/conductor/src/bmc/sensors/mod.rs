@@ -7,8 +7,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bessemer_domain::identity::MachineHealth;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{HardwareType, MachineHealth, Node, ProvisionState};
+use bessemer_domain::node::{HardwareType, Node, ProvisionState};
 use bessemer_domain::{CommandBody, State};
 use bessemer_hardware::{Health, HealthReport};
 use bessemer_proto::v1::{BmcLogEntry, NodeHealth, SensorReading};
@@ -22,6 +23,7 @@ use super::rejected_logins::RejectedLogins;
 use crate::cluster::Identity;
 use crate::cluster::epoch::Epoch;
 use crate::config::SensorsConfig;
+
 pub(crate) use metrics::SensorMetrics;
 
 /// Maximum number of concurrent background reads.

@@ -13,12 +13,15 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::Reason;
+use bessemer_domain::deployment::{Deployment, KernelAndRamdisk};
+use bessemer_domain::identity::Architecture;
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::model::node::{Architecture, Deployment, KernelAndRamdisk, Node};
+use bessemer_domain::node::Node;
 use bessemer_image::format::VERBATIM;
 use bessemer_proto::v1::{Image, ImageSpec, PrepareImageRequest, SourceAccess};
 use bessemer_runtime::trace::Trace;
 use iso::Layout;
+
 pub(crate) use serve::router;
 
 use crate::http::boot_part::Part;

@@ -9,9 +9,8 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use bessemer_domain::boot::url_secrets::Purpose;
 use bessemer_domain::model::ids::{CommandId, NodeId};
-use bessemer_domain::model::url_secrets::Purpose;
-
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::Image;
 use bessemer_runtime::chain;
@@ -21,8 +20,7 @@ use http::{HeaderMap, StatusCode, header};
 use reqwest::Client;
 
 use super::{Boot, BootMedia, Medium, size_of};
-use crate::cluster::Directory;
-use crate::cluster::Found;
+use crate::cluster::{Directory, Found};
 use crate::http::boot_part::Part;
 use crate::http::ranges;
 use crate::images::http::client;

@@ -2,8 +2,8 @@
 //! every conductor renders the same kickstart.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{Deployment, kickstart_disk};
-use bessemer_domain::queries::disks::InstallerDisk;
+use bessemer_domain::deployment::{Deployment, kickstart_disk};
+use bessemer_domain::disk::queries::InstallerDisk;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -16,8 +16,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use bessemer_domain::deployment::{InstallSource, Installation, KernelAndRamdisk};
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{InstallSource, Installation, KernelAndRamdisk, Node};
+use bessemer_domain::node::Node;
 use bessemer_secrets::KeyRing;
 use serde_json::{Value, json};
 

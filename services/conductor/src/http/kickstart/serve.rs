@@ -10,10 +10,11 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{
-    Deployment, INSTALLER_MESSAGE_CHARACTERS_MAX, InstallerStatus, Node, names_image_file,
+use bessemer_domain::deployment::{
+    Deployment, INSTALLER_MESSAGE_CHARACTERS_MAX, InstallerStatus, names_image_file,
 };
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::node::Node;
 use bessemer_secrets::KeyRing;
 use bytes::Bytes;
 use http::StatusCode;
@@ -23,8 +24,7 @@ use tokio::time::timeout;
 
 use super::Additions;
 use crate::boots::Boots;
-use crate::cluster::Found;
-use crate::cluster::{Cluster, Directory};
+use crate::cluster::{Cluster, Directory, Found};
 use crate::http::boot_report::{conductor_urls, report_urls};
 use crate::http::origin;
 

@@ -1,7 +1,7 @@
 //! The installation source as the conductor has resolved it. It is recorded in a comment before
 //! the template, so that every conductor renders the same kickstart.
 
-use bessemer_domain::model::node::InstallSource;
+use bessemer_domain::deployment::InstallSource;
 use serde_json::json;
 
 const OPENING: &str = "{# source: ";

@@ -1,8 +1,10 @@
 //! The DHCP options with which Neutron sends a machine to this conductor.
 
 use bessemer_domain::State;
-use bessemer_domain::model::node::{Architecture, BootInterface, BootMode, BootRequest, Node};
-use bessemer_domain::model::site::settings::NEUTRON_TFTP;
+use bessemer_domain::boot::{BootInterface, BootMode, BootRequest};
+use bessemer_domain::identity::Architecture;
+use bessemer_domain::node::Node;
+use bessemer_domain::site::settings::NEUTRON_TFTP;
 
 use super::{SCRIPT, iso};
 

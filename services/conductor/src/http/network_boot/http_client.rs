@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use bessemer_domain::queries::lookup::awaits_ramdisk;
+use bessemer_domain::identity::queries::awaits_ramdisk;
 use http::{HeaderMap, header};
 
 use crate::cluster::{Directory, Unavailable};

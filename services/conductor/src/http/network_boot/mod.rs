@@ -20,20 +20,23 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use axum::{Extension, Router};
 use bessemer_domain::Invalid;
+use bessemer_domain::boot::BootInterface;
+use bessemer_domain::boot::url_secrets::UrlSecrets;
+use bessemer_domain::deployment::KernelAndRamdisk;
+use bessemer_domain::identity::Architecture;
+use bessemer_domain::identity::queries::awaits_ramdisk;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Architecture, BootInterface, JsonMap, KernelAndRamdisk, Node};
-use bessemer_domain::model::url_secrets::UrlSecrets;
-use bessemer_domain::queries::lookup::awaits_ramdisk;
+use bessemer_domain::node::Node;
 use http::header;
+use script::Script;
 use tower_http::services::ServeDir;
 
 use self::ramdisk::RamdiskError;
 use crate::boots::Served;
-use crate::cluster::Directory;
-use crate::cluster::Found;
+use crate::cluster::{Directory, Found};
 use crate::http::boot_part::Part;
 use crate::http::kickstart;
-use script::Script;
 
 /// The URL path of the boot script.
 const SCRIPT: &str = "/v1/boot.ipxe";

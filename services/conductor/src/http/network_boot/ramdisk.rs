@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{
-    Architecture, DeployInterface, KernelAndRamdisk, Node, PlanKind,
-};
-use tokio::sync::watch;
-
+use bessemer_domain::deployment::{DeployInterface, KernelAndRamdisk};
+use bessemer_domain::identity::Architecture;
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::PlanKind;
 use bessemer_runtime::tls::Transport;
+use tokio::sync::watch;
 
 use super::{FILES, iso};
 

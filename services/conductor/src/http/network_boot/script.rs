@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use bessemer_domain::model::node::KernelAndRamdisk;
+use bessemer_domain::deployment::KernelAndRamdisk;
 
 /// The number of interfaces whose addresses a machine sends: those that iPXE has opened, with a
 /// margin.

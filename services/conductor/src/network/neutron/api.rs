@@ -1,7 +1,7 @@
 //! Authenticated requests to Neutron, and the fields of its resources.
 
 use bessemer_access::keystone::{Account, tokens_url};
-use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::JsonMap;
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

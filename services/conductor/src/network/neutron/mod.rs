@@ -7,12 +7,12 @@ mod segments;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::machine::rules::network::{configured_network, service_networks};
-use bessemer_domain::model::Problem;
-use bessemer_domain::model::network;
-use bessemer_domain::model::network::Binding;
-use bessemer_domain::model::node::{JsonMap, Node, PlanKind};
-use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::model::{JsonMap, Problem};
+use bessemer_domain::network::port::MacAddress;
+use bessemer_domain::network::rules::{configured_network, service_networks};
+use bessemer_domain::network::{self, Binding};
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::PlanKind;
 use reqwest::Method;
 use serde_json::{Value, json};
 use uuid::Uuid;

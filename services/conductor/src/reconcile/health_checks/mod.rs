@@ -1,4 +1,4 @@
-//! Runs the health checks of rollouts. [`bessemer_domain::queries::rollout`] decides which are due
+//! Runs the health checks of rollouts. [`bessemer_domain::rollout::queries`] decides which are due
 //! and their deadlines; this module does the scheduling and the I/O.
 
 mod error;
@@ -8,21 +8,21 @@ mod program;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use bessemer_domain::machine::rules::rollout::DueCheck;
 use bessemer_domain::model::ids::{NodeId, RolloutId};
-use bessemer_domain::model::rollout::HealthCheckKind;
 use bessemer_domain::model::secret::Private;
-use bessemer_domain::queries::rollout::due_checks;
+use bessemer_domain::rollout::HealthCheckKind;
+use bessemer_domain::rollout::queries::due_checks;
+use bessemer_domain::rollout::rules::DueCheck;
 use bessemer_domain::{CommandBody, Timestamp};
 use bessemer_runtime::proxy::ProxyChoice;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use page::HttpChecker;
+use program::Programs;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::cluster::{Cluster, Identity};
 use crate::config::HealthChecksConfig;
-use page::HttpChecker;
-use program::Programs;
 
 /// The interval between scans for due checks, and so between two checks of a machine.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

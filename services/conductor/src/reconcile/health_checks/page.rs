@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bessemer_domain::model::site::Site;
+use bessemer_domain::site::Site;
 use bessemer_runtime::chain;
 use bessemer_runtime::proxy::ProxyChoice;
 use reqwest::Client;

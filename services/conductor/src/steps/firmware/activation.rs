@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::PowerState;
+use bessemer_domain::bmc::PowerState;
 use bessemer_hardware::{Activation, Progress, Role, UpdateRules, Upkeep, Written};
 
 use super::flash::await_version;
@@ -11,10 +11,12 @@ use super::settings::{self, Settings};
 use super::target::Target;
 use crate::bmc::boot_source::renew_boot_source;
 use crate::bmc::gate::Bmc;
-use crate::steps::checkpoint::{self, RESTART};
-use crate::steps::context::{Context, node_of};
-use crate::steps::job::{Failure, Job};
-use crate::steps::{boot_wait, hardware, machine, restart};
+use crate::steps::boot::{boot_wait, hardware};
+use crate::steps::common::checkpoint::{self, RESTART};
+use crate::steps::common::context::{Context, node_of};
+use crate::steps::common::job::{Failure, Job};
+use crate::steps::common::machine;
+use crate::steps::restart;
 
 /// The time that a BMC gets to list its own new version, before and after it is restarted for that.
 const OWN_VERSION_TIMEOUTS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(60)];

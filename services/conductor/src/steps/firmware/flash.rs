@@ -10,7 +10,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bessemer_domain::model::node::FirmwareImage;
+use bessemer_domain::firmware::FirmwareImage;
 use bessemer_hardware::{Activation, FirmwareFile, Traces, Update, Written};
 use bessemer_image::permit::masked;
 use futures::{StreamExt, TryStreamExt};
@@ -18,10 +18,11 @@ use tokio::time::{Instant, sleep};
 
 use super::target::Target;
 use crate::bmc::gate::Bmc;
-use crate::steps::context::Context;
-use crate::steps::job::{AttemptError, Failure, Job};
+use crate::steps::common::checkpoint;
+use crate::steps::common::context::Context;
+use crate::steps::common::job::{AttemptError, Failure, Job};
+use crate::steps::deployment::cached_file;
 use crate::steps::restart::{check_idle, wait_until_idle};
-use crate::steps::{cached_file, checkpoint};
 
 /// How long after a takeover a BMC may still be busy with the previous conductor's request.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(15 * 60);

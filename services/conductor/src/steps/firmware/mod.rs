@@ -15,16 +15,19 @@ mod update;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::{
-    Firmware, FirmwareImage, FirmwareStep, PlanKind, PowerState, RequestedStep, StepResult,
-};
-use bessemer_hardware::{self as hardware, Upkeep};
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::firmware::{Firmware, FirmwareImage, FirmwareStep};
+use bessemer_domain::plan::{PlanKind, RequestedStep, StepResult};
+use bessemer_hardware as hardware;
+use bessemer_hardware::Upkeep;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use self::settings::Settings;
-use super::context::{Context, bmc, node_of};
-use super::job::{Failure, Job};
-use super::{checkpoint, deadline, machine, plugin, read_back, volumes};
+use super::common::context::{Context, bmc, node_of};
+use super::common::job::{Failure, Job};
+use super::common::{checkpoint, deadline, machine, read_back};
+use super::disk::volumes;
+use super::plugin;
 use crate::bmc::firmware_sync::{self, ReadError, from_hardware};
 use crate::bmc::gate::Bmc;
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::baseline::typed_like;
-use bessemer_domain::model::node::{FirmwareStep, JsonMap};
+use bessemer_domain::firmware::FirmwareStep;
+use bessemer_domain::firmware::baseline::typed_like;
+use bessemer_domain::model::JsonMap;
 use bessemer_hardware::{Firmware, FirmwareChange, PendingSettings};
 use bessemer_wire::redact;
 use serde_json::Value;
@@ -13,9 +14,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::bmc::firmware_sync::from_hardware;
 use crate::bmc::gate::Bmc;
-use crate::steps::context::{Context, node_of};
-use crate::steps::job::{Failure, Job};
-use crate::steps::{boot_settings, checkpoint, machine, read_back, system_boot, universal};
+use crate::steps::boot::{boot_settings, system_boot};
+use crate::steps::common::context::{Context, node_of};
+use crate::steps::common::job::{Failure, Job};
+use crate::steps::common::{checkpoint, machine, read_back};
+use crate::steps::universal;
 
 /// The time for the firmware to start, where no agent shows that it has.
 const RESET_TIMEOUT: Duration = Duration::from_secs(300);

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::FirmwareImage;
-use bessemer_domain::model::observation::{NOT_VERIFIED, updated_note};
+use bessemer_domain::firmware::FirmwareImage;
+use bessemer_domain::node::observation::{NOT_VERIFIED, updated_note};
 use bessemer_hardware::{Firmware, Role};
 
 use crate::bmc::gate::Bmc;
-use crate::steps::context::Context;
-use crate::steps::job::{AttemptError, Failure, Job};
-use crate::steps::{checkpoint, read_back};
+use crate::steps::common::context::Context;
+use crate::steps::common::job::{AttemptError, Failure, Job};
+use crate::steps::common::{checkpoint, read_back};
 
 /// Separates the versions of a component's instances, in checkpoints and messages.
 const AND: &str = " and ";

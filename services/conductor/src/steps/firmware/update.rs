@@ -1,9 +1,8 @@
 //! The step `firmware.update`: writes the images in groups, and activates and verifies each group.
 
-use bessemer_domain::Reason;
-use bessemer_domain::model::node::FirmwareImage;
-use bessemer_domain::model::progress::Checkpoint;
-use bessemer_domain::queries::shutdown;
+use bessemer_domain::firmware::FirmwareImage;
+use bessemer_domain::plan::progress::Checkpoint;
+use bessemer_domain::{Reason, bmc};
 use bessemer_hardware::{Role, Written};
 
 use super::activation::{Group, wait_until_safe};
@@ -11,10 +10,11 @@ use super::flash;
 use super::settings::{self, Settings};
 use super::target::{self, Target};
 use crate::bmc::gate::Bmc;
-use crate::steps::context::{Context, read};
-use crate::steps::job::{Failure, Job};
+use crate::steps::boot::system_boot;
+use crate::steps::common::context::{Context, read};
+use crate::steps::common::job::{Failure, Job};
+use crate::steps::common::{checkpoint, read_back};
 use crate::steps::restart::wait_until_idle;
-use crate::steps::{checkpoint, read_back, system_boot};
 
 /// `later` are the images of the plan's later steps. `settings` share the restart of the server, if
 /// the images need one.
@@ -48,7 +48,10 @@ pub(super) async fn run(
         }
     }
     let risks_a_cut = stops_first && bmc.stays_on();
-    if risks_a_cut && read(context, job, shutdown::is_needed)? && job.retry(|| bmc.is_on()).await? {
+    if risks_a_cut
+        && read(context, job, bmc::queries::is_needed)?
+        && job.retry(|| bmc.is_on()).await?
+    {
         let message = "this BMC may cut the power to write the BIOS, and disable_power_off forbids \
                        a shutdown before that; turn it off for the update. No image was sent";
         return Err(Failure::new(Reason::NotApplied, message));

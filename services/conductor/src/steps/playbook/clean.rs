@@ -1,15 +1,18 @@
 //! The clean steps of an `ansible` node: tags of its clean playbook, listed in a file.
 
-use bessemer_domain::model::node::{DeployInterface, JsonMap, Node, PlanKind, RequestedStep, Step};
+use bessemer_domain::deployment::DeployInterface;
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::Node;
+use bessemer_domain::plan::{PlanKind, RequestedStep, Step};
 use bessemer_domain::{CommandBody, Reason};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::directory::{Directory, has_ironic_form};
 use super::runner::{Run, close_login};
-use crate::steps::context::{Context, node_of};
-use crate::steps::job::{Failure, Job};
-use crate::steps::{checkpoint, read_back};
+use crate::steps::common::context::{Context, node_of};
+use crate::steps::common::job::{Failure, Job};
+use crate::steps::common::{checkpoint, read_back};
 
 const PLAYBOOK: &str = "ansible_clean_playbook";
 const STEPS: &str = "ansible_clean_steps_config";

@@ -4,13 +4,14 @@
 use std::path::{Path, PathBuf};
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::{JsonMap, Node};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::Node;
 use bessemer_secrets::Section;
 use serde_json::Value;
 
 use crate::config::AnsibleConfig;
-use crate::steps::context::{Context, values_of};
-use crate::steps::job::Failure;
+use crate::steps::common::context::{Context, values_of};
+use crate::steps::common::job::Failure;
 
 const IMPORT_DEPTH_MAX: usize = 8;
 

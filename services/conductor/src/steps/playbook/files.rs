@@ -8,7 +8,7 @@ use bessemer_domain::Reason;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::steps::job::{AttemptError, Failure};
+use crate::steps::common::job::{AttemptError, Failure};
 
 pub(super) const KEY: &str = "key";
 

@@ -12,16 +12,19 @@ mod variables;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::{Node, StepResult};
-use bessemer_domain::model::observation::Observation;
+use bessemer_domain::node::Node;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::plan::StepResult;
 use bessemer_wire::inventory::disk_from_proto;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::directory::Directory;
 use self::runner::{Run, close_login};
-use super::context::{Context, bmc, node_of, observe};
-use super::job::{Failure, Job};
-use super::{checkpoint, config_drive, read_back, standby};
+use super::agent::standby;
+use super::common::context::{Context, bmc, node_of, observe};
+use super::common::job::{Failure, Job};
+use super::common::{checkpoint, read_back};
+use super::config_drive;
 
 /// The limits for the shutdown playbook, and for the machine to power off after it.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(180);

@@ -5,7 +5,8 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::{JsonMap, Step};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::plan::Step;
 use bessemer_process::Cut;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -19,9 +20,9 @@ use super::directory::{Directory, has_ironic_form};
 use super::files::{Files, KEY, inert};
 use super::output::Output;
 use super::variables;
-use crate::steps::context::{Context, deployment_of};
-use crate::steps::job::{AttemptError, Failure, Job};
-use crate::steps::{agent_task, boot_agent};
+use crate::steps::agent::{agent_task, boot_agent};
+use crate::steps::common::context::{Context, deployment_of};
+use crate::steps::common::job::{AttemptError, Failure, Job};
 
 /// The time in which a ramdisk must start its SSH server.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(300);

@@ -1,18 +1,19 @@
 //! The variable `ironic`, with the names and forms that Ironic gives its playbooks.
 
-use bessemer_domain::model::node::{
-    BootMode, Deployment, ImageDownloadSource, ImageSpec, JsonMap, Node, PartitionLayout,
-};
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::deployment::{Deployment, ImageDownloadSource, ImageSpec, PartitionLayout};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::node::Node;
 use bessemer_image::format;
 use bessemer_secrets::Section;
 use serde_json::{Value, json};
 
 use super::directory::Directory;
 use crate::http::origin;
-use crate::steps::context::{Context, values_of};
-use crate::steps::image::raw_source;
-use crate::steps::image_request::prepare_request;
-use crate::steps::job::{Failure, Job};
+use crate::steps::boot::image_request::prepare_request;
+use crate::steps::common::context::{Context, values_of};
+use crate::steps::common::job::{Failure, Job};
+use crate::steps::deployment::image::raw_source;
 
 /// The free memory that a download needs beyond the image.
 const SPARE_MIB: u64 = 10;

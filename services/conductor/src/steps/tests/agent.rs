@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::kexec::KexecPhase;
-use bessemer_domain::model::node::InstallerStatus;
-use bessemer_domain::model::observation::Observation;
+use bessemer_domain::boot::kexec::KexecPhase;
+use bessemer_domain::deployment::InstallerStatus;
+use bessemer_domain::node::observation::Observation;
 use bessemer_domain::process::task::TaskEnd;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Report;

@@ -14,7 +14,7 @@ mod slow_servers;
 mod switch;
 mod world;
 
-use bessemer_domain::model::node::{PlanKind, Step};
+use bessemer_domain::plan::{PlanKind, Step};
 
 use self::scenarios::Scenario;
 use self::world::Point;

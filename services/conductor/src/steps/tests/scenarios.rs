@@ -1,17 +1,16 @@
 //! The nodes and commands of the table's rows.
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::boot::BootInterface;
+use bessemer_domain::deployment::{DeployInterface, DeploymentSpec};
+use bessemer_domain::disk::RaidConfig;
 use bessemer_domain::model::ids::{NodeId, PortId, RolloutId};
-use bessemer_domain::model::node::{
-    BootInterface, DeployInterface, DeploymentSpec, NodeSpec, RaidConfig, RequestedStep, Step,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
-use bessemer_domain::model::port::PortChange;
-use bessemer_domain::model::rollout::RolloutWork;
-use bessemer_domain::model::rollout::{Limits, RolloutOptions, RolloutSpec};
-use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::network::port::PortChange;
+use bessemer_domain::node::NodeSpec;
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::{RequestedStep, Step};
+use bessemer_domain::rollout::{Limits, RolloutOptions, RolloutSpec, RolloutWork};
+use bessemer_domain::site::SiteCommand;
 use bessemer_proto::v1;
 use bessemer_wire::deployment::spec_from_proto;
 use serde_json::{Value, json};

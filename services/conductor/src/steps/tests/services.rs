@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::{CommandId, ConductorId, NodeId};
-use bessemer_domain::model::node::Node;
-use bessemer_domain::queries::readiness::Ramdisks;
+use bessemer_domain::node::Node;
+use bessemer_domain::order::queries::readiness::Ramdisks;
 use bessemer_domain::{CommandBody, Outcome, State, Timestamp};
 use bessemer_hardware::{Bmc, HardwareError};
 use bessemer_process::LastWords;
@@ -27,7 +27,7 @@ use crate::http::boot_media::BootMedia;
 use crate::http::kickstart::KickstartError;
 use crate::images::{Images, OnProgress, PrepareError};
 use crate::logs::Logs;
-use crate::steps::programs::{Exit, OnLine, Programs};
+use crate::steps::common::programs::{Exit, OnLine, Programs};
 use crate::steps::{Context, Settings};
 
 /// Long enough for an early boot, and shorter than a takeover.

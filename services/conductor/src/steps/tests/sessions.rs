@@ -1,7 +1,7 @@
 //! The conductor's end of a session, with an agent whose messages the test writes.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::FieldChange;
+use bessemer_domain::node::FieldChange;
 use bessemer_proto::v1::agent_message::Message;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::PowerState;
-use bessemer_domain::model::node::Step;
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::url_secrets::Purpose;
+use bessemer_domain::bmc::PowerState;
+use bessemer_domain::boot::url_secrets::Purpose;
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::Step;
+use bessemer_domain::plan::queries::{Effect, effect};
 use bessemer_domain::process::lease::OwnLease;
-use bessemer_domain::queries::effects::{Effect, effect};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::{Node, ProvisionState};
+use bessemer_domain::node::{Node, ProvisionState};
 
 use super::machine::{Hardware, Machine};
 use super::world::World;

@@ -1,6 +1,6 @@
 //! A switch port, which records a fault if a system runs on the wrong VLAN.
 
-use bessemer_domain::model::network::Binding;
+use bessemer_domain::network::Binding;
 
 use super::bmc::Link;
 use super::scenarios::SERVICE_VLAN;

@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::conductor::Registration;
 use bessemer_domain::model::ids::{ClusterId, CommandId, ConductorId, Incarnation, PortId};
-use bessemer_domain::model::node::{Node, NodeSpec, PlanKind, Step};
+use bessemer_domain::node::{Node, NodeSpec};
+use bessemer_domain::plan::{PlanKind, Step};
 use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, State, Timestamp};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;

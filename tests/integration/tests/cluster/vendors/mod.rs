@@ -19,10 +19,10 @@ use std::path::{Path, PathBuf};
 use bessemer_testkit::redfish::{Archive, Recorded, Tree};
 use bessemer_testkit::{free_port, with_partition_table};
 use futures::{StreamExt, stream};
+use operations::Machine;
 
 use crate::baremetal::WebServer;
 use crate::redfish_site::Site;
-use operations::Machine;
 
 const FIRMWARE: &str = "new\0firmware";
 

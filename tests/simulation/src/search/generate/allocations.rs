@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::allocation::GroupRequest;
+use bessemer_domain::allocation::GroupRequest;
 use bessemer_domain::model::ids::AllocationId;
 
 use crate::search::run::{Role, Run};

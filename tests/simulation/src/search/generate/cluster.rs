@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use bessemer_domain::model::cleaning::CleaningPolicy;
-use bessemer_domain::model::conductor::{PublishTarget, Registration};
+use bessemer_domain::conductor::{PublishTarget, Registration};
+use bessemer_domain::deployment::DriveHolder;
 use bessemer_domain::model::ids::{ClusterId, ConductorId, Incarnation};
-use bessemer_domain::model::node::DriveHolder;
-use bessemer_domain::model::site::{Credential, Grant, HostState, Phase, Service, SiteCommand};
+use bessemer_domain::plan::cleaning::CleaningPolicy;
+use bessemer_domain::site::{Credential, Grant, HostState, Phase, Service, SiteCommand};
 use bessemer_domain::{CommandBody, FeatureLevel};
 
 use crate::search::run::Run;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::model::node::{
+use bessemer_domain::deployment::{
     BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, ImageDownloadSource, ImageInput,
-    ImageSpec, Installation, InstallationInput, KernelAndRamdisk, PartitionLayout, RequestedStep,
+    ImageSpec, Installation, InstallationInput, KernelAndRamdisk, PartitionLayout,
 };
+use bessemer_domain::plan::RequestedStep;
 use serde_json::json;
 
 use super::nodes::{disk_hint, object};

@@ -1,10 +1,13 @@
 //! Commands that enroll, edit and delete nodes.
 
+use bessemer_domain::bmc::BootOnce;
+use bessemer_domain::boot::BootInterface;
+use bessemer_domain::deployment::DeployInterface;
+use bessemer_domain::disk::RaidConfig;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::PortId;
-use bessemer_domain::model::network::Vif;
-use bessemer_domain::model::node::{
-    BootInterface, BootOnce, DeployInterface, FieldChange, JsonMap, NodeSpec, RaidConfig,
-};
+use bessemer_domain::network::Vif;
+use bessemer_domain::node::{FieldChange, NodeSpec};
 use bessemer_domain::{CommandBody, Subject};
 use serde_json::{Value, json};
 
@@ -38,7 +41,7 @@ fn network_interface(run: &mut Run) -> Option<String> {
 pub(super) fn ports(
     run: &mut Run,
     machine: usize,
-) -> Vec<(PortId, bessemer_domain::model::port::MacAddress)> {
+) -> Vec<(PortId, bessemer_domain::network::port::MacAddress)> {
     let port = |port| {
         (PortId::new(run.uuid()), mac_address(machine, port).parse().expect("it is a MAC address"))
     };

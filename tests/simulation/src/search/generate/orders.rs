@@ -1,17 +1,21 @@
 //! Orders for machines, and rollouts.
 
+use bessemer_domain::bmc::{BootOnce, IndicatorState, ManagementChange, PowerTarget};
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::deployment::{DeployInterface, HashAlgorithm, ImageChecksum};
 use bessemer_domain::model::ids::RolloutId;
-use bessemer_domain::model::node::{
-    BootMode, BootOnce, DeployInterface, FieldChange, HashAlgorithm, ImageChecksum, IndicatorState,
-    ManagementChange, PowerTarget, ProvisionState, Step, Verb,
+use bessemer_domain::node::{FieldChange, ProvisionState, Verb};
+use bessemer_domain::order::queries::preview::{bind, preview};
+use bessemer_domain::order::{
+    Action, AllocationCondition, Content, DeployOrder, Order, Part, Reset,
 };
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::{AllocationCondition, Content, Part};
-use bessemer_domain::model::rollout::{
+use bessemer_domain::plan::Step;
+use bessemer_domain::rollout::{
     HealthCheck, HealthCheckKind, KeyLimit, Limits, RolloutOptions, RolloutSpec, RolloutVerb,
+    RolloutWork,
 };
-use bessemer_domain::model::selector::{Field, NodeKey};
-use bessemer_domain::queries::preview::{bind, preview};
+use bessemer_domain::selector::{Field, NodeKey};
+use bessemer_domain::tenant::queries::check_change;
 use bessemer_domain::{CommandBody, Subject};
 use serde_json::json;
 
@@ -20,10 +24,6 @@ use super::resources::allocation;
 use crate::member::complete;
 use crate::search::fleet::SLOTS;
 use crate::search::run::{Role, Run};
-use bessemer_domain::model::order::Order;
-use bessemer_domain::model::order::{DeployOrder, Reset};
-use bessemer_domain::model::rollout::RolloutWork;
-use bessemer_domain::queries::access::check_change;
 
 const PARTS: [Part; 7] = [
     Part::RootDisk,

@@ -3,14 +3,17 @@
 use std::net::IpAddr;
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::agent::EarlyBoot;
+use bessemer_domain::bmc::{ManagementRequest, PowerState};
+use bessemer_domain::boot::{BootMode, SeenBoot};
+use bessemer_domain::deployment::{HashAlgorithm, ImageChecksum, InstallerStatus};
+use bessemer_domain::firmware::Firmware;
+use bessemer_domain::identity::{BootChangeCause, MachineFact, MachineHealth, MachineModel};
 use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation, PlanId};
-use bessemer_domain::model::node::{
-    BootChangeCause, BootMode, EarlyBoot, Firmware, HashAlgorithm, ImageChecksum, InstallerStatus,
-    MachineFact, MachineHealth, MachineModel, ManagementRequest, Node, PowerState, SeenBoot,
-    StepReport, StepResult, StepStatus,
-};
-use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::progress::Checkpoint;
+use bessemer_domain::node::Node;
+use bessemer_domain::node::observation::Observation;
+use bessemer_domain::plan::progress::Checkpoint;
+use bessemer_domain::plan::{StepReport, StepResult, StepStatus};
 
 use super::cluster::any_conductor;
 use super::deployments::steps;

@@ -1,16 +1,16 @@
 //! Commands for ports, allocations and the other resources.
 
+use bessemer_domain::allocation::AllocationSpec;
+use bessemer_domain::inspection::{Action, ActionOperation, InspectionRuleSpec};
 use bessemer_domain::machine::Resources;
-use bessemer_domain::model::allocation::AllocationSpec;
-use bessemer_domain::model::chassis::ChassisSpec;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::{AllocationId, NodeName, PortId};
-use bessemer_domain::model::inspection::{Action, ActionOperation, InspectionRuleSpec};
-use bessemer_domain::model::node::JsonMap;
-use bessemer_domain::model::port::{PortChange, PortSpec};
-use bessemer_domain::model::portgroup::PortgroupSpec;
-use bessemer_domain::model::resource::{Edit, Spec};
-use bessemer_domain::model::template::{TemplateKind, TemplateSpec};
-use bessemer_domain::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
+use bessemer_domain::network::port::{PortChange, PortSpec};
+use bessemer_domain::network::portgroup::PortgroupSpec;
+use bessemer_domain::plan::template::{TemplateKind, TemplateSpec};
+use bessemer_domain::resource::chassis::ChassisSpec;
+use bessemer_domain::resource::volume::{VolumeConnectorSpec, VolumeTargetSpec};
+use bessemer_domain::resource::{Edit, Spec};
 use bessemer_domain::{CommandBody, State, Subject};
 use serde_json::json;
 

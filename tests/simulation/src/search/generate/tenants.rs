@@ -1,15 +1,16 @@
 //! The actions of several projects, and of an operator who hands machines from one to the next.
 
-use bessemer_domain::model::network::{Backend, Vif};
-use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, FieldChange, JsonMap, NodeSpec, PowerTarget, ProvisionState,
-    RequestedStep,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::port::PortChange;
-use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::model::site::settings::SHARED_VLANS;
-use bessemer_domain::queries::access::check_change;
+use bessemer_domain::bmc::PowerTarget;
+use bessemer_domain::deployment::{DeployInterface, DeploymentSpec};
+use bessemer_domain::model::JsonMap;
+use bessemer_domain::network::port::PortChange;
+use bessemer_domain::network::{Backend, Vif};
+use bessemer_domain::node::{FieldChange, NodeSpec, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder, Order};
+use bessemer_domain::plan::RequestedStep;
+use bessemer_domain::site::SiteCommand;
+use bessemer_domain::site::settings::SHARED_VLANS;
+use bessemer_domain::tenant::queries::check_change;
 use bessemer_domain::{CommandBody, Reason};
 use serde_json::json;
 
@@ -20,8 +21,6 @@ use super::resources::{name, tenant_vlan, wire_ports};
 use crate::search::fleet::{PORTS, SLOTS, Segment, TENANT_VLAN, bmc_address};
 use crate::search::oracle::isolation::{Isolation, configured};
 use crate::search::run::{Role, Run};
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
 
 const OWNERS: [&str; 3] = ["site", "other-site", "red"];
 const LESSEES: [&str; 3] = ["", "red", "blue"];

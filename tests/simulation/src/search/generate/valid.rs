@@ -4,16 +4,15 @@
 use std::sync::Arc;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::model::node::{FieldChange, Node, PowerTarget, ProvisionState};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::bmc::PowerTarget;
+use bessemer_domain::node::{FieldChange, Node, ProvisionState};
+use bessemer_domain::order::{Action, DeployOrder, Order};
 
 use super::nodes::ports;
 use super::orders::{show_preview, with_facts};
 use crate::invariants::Violation;
 use crate::search::fleet::{Running, SLOTS, bmc_address, machine_of};
 use crate::search::run::Run;
-use bessemer_domain::model::order::DeployOrder;
-use bessemer_domain::model::order::Order;
 
 const SUCCEEDS: &str = "valid_orders_succeed";
 const RETURNS: &str = "unwritten_systems_return";

@@ -2,17 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bessemer_domain::deployment::{DeployInterface, DeploymentSpec};
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, Node, ProvisionState, Trigger,
-};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::{Node, ProvisionState, Trigger};
+use bessemer_domain::order::{Action, Order};
 use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
 
 use super::systems::writes;
 use crate::invariants::{Verdict, Violation};
 use crate::search::run::Nodes;
-use bessemer_domain::model::order::Order;
 
 #[derive(Debug)]
 struct Parts {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_domain::model::node::{Node, ProvisionState};
+use bessemer_domain::node::{Node, ProvisionState};
 use bessemer_domain::{CommandBody, State};
 
 use crate::invariants::{Verdict, Violation};

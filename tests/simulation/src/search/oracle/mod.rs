@@ -12,13 +12,12 @@ mod systems;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bessemer_domain::deployment::{DeployInterface, DeploymentSpec};
 use bessemer_domain::model::ids::{CommandId, NodeId};
-use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, Node, PlanKind, ProvisionState, Step, Trigger,
-};
-use bessemer_domain::model::order::Action;
-use bessemer_domain::model::order::Part;
-use bessemer_domain::queries::effects::Effect;
+use bessemer_domain::node::{Node, ProvisionState, Trigger};
+use bessemer_domain::order::{Action, Order, Part};
+use bessemer_domain::plan::queries::Effect;
+use bessemer_domain::plan::{PlanKind, Step};
 use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
 
 use self::inheritance::Inheritance;
@@ -30,7 +29,6 @@ use super::run::Nodes;
 use crate::invariants::allocations_are_whole::AllocationsAreWhole;
 use crate::invariants::waiting_is_explained::WaitingIsExplained;
 use crate::invariants::{Verdict, Violation};
-use bessemer_domain::model::order::Order;
 
 #[derive(Debug, Default)]
 pub(super) struct Oracle {

@@ -1,7 +1,8 @@
 //! Each operation ends, and its result agrees with the node that it leaves.
 
-use bessemer_domain::model::node::{PowerState, PowerTarget, ProvisionState, Verb};
-use bessemer_domain::model::operation::{Ending, OperationKind};
+use bessemer_domain::bmc::{PowerState, PowerTarget};
+use bessemer_domain::node::{ProvisionState, Verb};
+use bessemer_domain::order::operation::{Ending, OperationKind};
 use bessemer_domain::{Event, SealedEvent, State, Subject};
 
 use crate::invariants::{Verdict, Violation};

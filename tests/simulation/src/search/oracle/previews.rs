@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_domain::disk::survey::Fate;
+use bessemer_domain::inspection::Disk;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Disk, Node, ProvisionState, Step, StepStatus, Trigger, Verb};
-use bessemer_domain::model::survey::Fate;
-use bessemer_domain::queries::preview::Preview;
+use bessemer_domain::node::{Node, ProvisionState, Trigger, Verb};
+use bessemer_domain::order::queries::preview::Preview;
+use bessemer_domain::plan::{Step, StepStatus};
 use bessemer_domain::{Event, SealedEvent, State, Subject};
 
 use super::systems::writes;

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bessemer_domain::boot::BootMode;
+use bessemer_domain::deployment::DeploymentSpec;
 use bessemer_domain::model::ids::{CommandId, NodeId};
-use bessemer_domain::model::node::{
-    BootMode, DeploymentSpec, Node, PlanKind, ProvisionState, Step, Trigger, Verb,
-};
-use bessemer_domain::model::order::Action;
+use bessemer_domain::node::{Node, ProvisionState, Trigger, Verb};
+use bessemer_domain::order::Action;
+use bessemer_domain::plan::{PlanKind, Step};
 use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
 
 use crate::invariants::{Verdict, Violation};

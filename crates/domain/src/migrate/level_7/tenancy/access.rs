@@ -1,10 +1,11 @@
 //! What these levels showed to each project. The conversion gives no project more.
 
-use crate::machine::rules::tenancy::Inherited;
 use crate::migrate::level_7::{LEVEL_7, Old};
 use crate::model::ids::PortId;
 use crate::model::json::JsonMap;
-use crate::model::node::{Node, NodeSpec, PlanKind, ProvisionState, StepStatus};
+use crate::node::{Node, NodeSpec, ProvisionState};
+use crate::plan::{PlanKind, StepStatus};
+use crate::tenant::rules::Inherited;
 
 impl<'a> Old<'a> {
     /// The user of the node's deployment, if the node has changed hands since it was made.

@@ -3,13 +3,14 @@
 use super::record::{Tenancy, UNKNOWN};
 use crate::machine::State;
 use crate::machine::record::Tenures;
-use crate::machine::record::tenures::is_cleaning_unfinished;
-use crate::machine::rules::tenancy::Past;
 use crate::migrate::level_7::Old;
 use crate::model::ids::{CommandId, PortId};
-use crate::model::network::{Attachment, Switchport};
-use crate::model::node::{Node, PlanKind};
-use crate::model::tenure::{Item, Party, Tenure};
+use crate::network::{Attachment, Switchport};
+use crate::node::Node;
+use crate::plan::PlanKind;
+use crate::tenant::fold::is_cleaning_unfinished;
+use crate::tenant::rules::Past;
+use crate::tenant::{Item, Party, Tenure};
 
 struct Conversion<'a> {
     of: Old<'a>,

@@ -4,16 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
+use crate::bmc::{ManagementChange, PowerState};
+use crate::deployment::{DeployInterface, Deployment};
 use crate::machine::Event;
-use crate::machine::record::tenures::is_cleaning_unfinished;
-use crate::migrate::level_7::Change;
-use crate::migrate::level_7::LEVEL_7;
+use crate::migrate::level_7::{Change, LEVEL_7};
 use crate::model::Revision;
 use crate::model::ids::{CommandId, PlanId};
-use crate::model::node::{
-    DeployInterface, Deployment, ManagementChange, Node, NodeSpec, PlanKind, PowerState,
-    ProvisionState, Step,
-};
+use crate::node::{Node, NodeSpec, ProvisionState};
+use crate::plan::{PlanKind, Step};
+use crate::tenant::fold::is_cleaning_unfinished;
 
 /// Stands for several projects, or for one that was not recorded. No project has this name.
 pub(super) const UNKNOWN: &str = "*";

@@ -1,0 +1,4 @@
+//! Requests to a BMC, and their results.
+
+pub(crate) mod management;
+pub(crate) mod power;

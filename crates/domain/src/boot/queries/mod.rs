@@ -1,0 +1,4 @@
+//! Chooses how a machine is started.
+
+pub mod boot_mode;
+pub mod kexec;

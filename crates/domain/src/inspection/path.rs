@@ -1,0 +1,99 @@
+//! Paths into the document that rules evaluate, such as `inventory.disks.size_bytes`.
+
+use serde_json::Value;
+
+use crate::inspection::error::RuleError;
+
+/// All values at the path. In a list, a numeric key selects one item, and any other key is applied
+/// to every item.
+pub(super) fn lookup<'a>(document: &'a Value, path: &str) -> Vec<&'a Value> {
+    path.split('.').fold(vec![document], |found, key| {
+        found.into_iter().flat_map(|value| step(value, key)).collect()
+    })
+}
+
+fn step<'a>(value: &'a Value, key: &str) -> Vec<&'a Value> {
+    match value {
+        Value::Object(object) => object.get(key).into_iter().collect(),
+        Value::Array(items) => match key.parse::<usize>() {
+            Ok(index) => items.get(index).into_iter().collect(),
+            Err(_) => items.iter().flat_map(|item| step(item, key)).collect(),
+        },
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
+    }
+}
+
+/// Formats a value for interpolation into a string.
+pub(super) fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Whether a path is well-formed.
+pub(super) fn is_path(path: &str) -> bool {
+    let begins = ["inventory.", "node."].iter().any(|root| path.starts_with(root));
+    begins && path.split('.').all(|key| !key.is_empty())
+}
+
+/// Substitutes the `{path}` placeholders in a string value. A string that is a single placeholder
+/// keeps the type of the referenced value, such as a number.
+///
+/// # Errors
+/// A message naming a path that selects no value.
+pub(super) fn filled(document: &Value, value: &Value) -> Result<Value, RuleError> {
+    let Value::String(template) = value else { return Ok(value.clone()) };
+    let alone = template.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
+    if let Some(path) = alone.filter(|path| is_path(path)) {
+        return found(document, path);
+    }
+    let mut parts = template.split('{');
+    let mut whole = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_once('}').filter(|(path, _)| is_path(path)) {
+            Some((path, rest)) => {
+                whole.push_str(&text(&found(document, path)?));
+                whole.push_str(rest);
+            }
+            None => {
+                whole.push('{');
+                whole.push_str(part);
+            }
+        }
+    }
+    Ok(Value::String(whole))
+}
+
+fn found(document: &Value, path: &str) -> Result<Value, RuleError> {
+    match lookup(document, path).as_slice() {
+        [] => Err(RuleError::NoValue { path: path.to_string() }),
+        [one] => Ok((*one).clone()),
+        several => Ok(several.iter().copied().cloned().collect()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn paths_traverse_lists_and_fill_templates() {
+        let document =
+            json!({"inventory": {"cpu_count": 8, "disks": [{"name": "a"}, {"name": "b"}]}});
+        let names = |path| lookup(&document, path).into_iter().cloned().collect::<Vec<_>>();
+        assert_eq!(names("inventory.disks.name"), [json!("a"), json!("b")]);
+        assert_eq!(names("inventory.disks.1.name"), [json!("b")]);
+        assert!(names("inventory.disks.7.name").is_empty());
+        for (value, expected) in [
+            (json!("{inventory.cpu_count}"), json!(8)),
+            (json!("{inventory.disks.name}"), json!(["a", "b"])),
+            (json!("c{inventory.cpu_count}-{inventory.disks.0.name}"), json!("c8-a")),
+            (json!("{a} {"), json!("{a} {")),
+            (json!(["{inventory.cpu_count}"]), json!(["{inventory.cpu_count}"])),
+        ] {
+            assert_eq!(filled(&document, &value).unwrap(), expected);
+        }
+        let missing = filled(&document, &json!("{inventory.rack}"));
+        assert_eq!(missing.unwrap_err().to_string(), "there is no inventory.rack");
+    }
+}

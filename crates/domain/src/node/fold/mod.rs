@@ -1,0 +1,5 @@
+//! The faults, warnings and hold of a node.
+
+pub(crate) mod faults;
+pub(crate) mod hold;
+pub(crate) mod warnings;

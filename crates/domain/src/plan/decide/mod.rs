@@ -1,0 +1,4 @@
+//! Commands about running plans and their templates.
+
+pub(crate) mod step;
+pub(crate) mod template;

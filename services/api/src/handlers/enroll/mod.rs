@@ -1,0 +1,305 @@
+//! Enrolls machines: creates a node for each that has none, and starts verifying it.
+
+mod discover;
+mod existing;
+
+use std::collections::{HashMap, HashSet};
+
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::network::port::{LinkKey, MacAddress, PortChange};
+use bessemer_domain::node::{HardwareType, Node, ProvisionState};
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::{Command, CommandBody, Invalid, RequestError, State};
+use bessemer_proto::v1;
+use bessemer_wire::{json, port, spec};
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+
+use self::discover::{Candidate, NotEnrolled};
+use crate::handlers::api::{Api, Freshness};
+use crate::handlers::caller::{Caller, Requester};
+use crate::handlers::node::mistakes;
+use crate::handlers::validation::check_address;
+
+/// The BMCs of one request, which are all read at once.
+const BMCS_MAX: usize = 64;
+
+const COMMITS_AT_ONCE: usize = 64;
+
+/// Decides the entries of one request in order, on a copy of the state.
+struct Batch<'a> {
+    api: &'a Api,
+    request: &'a v1::EnrollMachinesRequest,
+    actor: String,
+    ports: HashMap<MacAddress, v1::PortSpec>,
+    state: State,
+    /// The nodes of earlier entries.
+    seen: HashSet<NodeId>,
+}
+
+impl Api {
+    pub(crate) async fn enroll_machines(
+        &self,
+        requester: &Requester,
+        mut request: v1::EnrollMachinesRequest,
+    ) -> Result<v1::EnrollMachinesResponse, RequestError> {
+        let entries = std::mem::take(&mut request.machines);
+        if request.discover && entries.len() > BMCS_MAX {
+            let reason = format!("are more than {BMCS_MAX} BMCs; send several requests");
+            return Err(Invalid::new("machines", &entries.len().to_string(), reason).into());
+        }
+        let ports = by_address(std::mem::take(&mut request.ports), &entries)?;
+        let discovers = request.discover;
+        let found =
+            join_all(entries.into_iter().map(|entry| self.candidates(requester, entry, discovers)))
+                .await;
+        let mut batch = Batch {
+            api: self,
+            request: &request,
+            actor: requester.who.actor(),
+            ports,
+            state: self.state(Freshness::Latest).await?,
+            seen: HashSet::new(),
+        };
+        let mut work = Vec::new();
+        for (index, candidates) in (0..).zip(found) {
+            for candidate in candidates {
+                let mut machine = v1::EnrolledMachine::default();
+                machine.index = index;
+                let commands = candidate.and_then(|it| batch.decide(it, &mut machine));
+                let probe = batch.login_probe(&machine).filter(|_| commands.is_ok());
+                work.push(async move {
+                    let commands = Box::pin(self.check_login(requester, probe)).await.and(commands);
+                    self.finish_enrolling(machine, commands, request.dry_run).await
+                });
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+        let mut response = v1::EnrollMachinesResponse::default();
+        response.machines = stream::iter(work).buffered(COMMITS_AT_ONCE).collect().await;
+        Ok(response)
+    }
+
+    async fn candidates(
+        &self,
+        requester: &Requester,
+        request: v1::CreateNodeRequest,
+        discovers: bool,
+    ) -> Vec<Result<Candidate, NotEnrolled>> {
+        if !request.command_id.is_empty() {
+            let reason = "is not used by EnrollMachines; omit it";
+            return vec![Err(Invalid::new("command_id", &request.command_id, reason).into())];
+        }
+        if !discovers {
+            return vec![Ok(Candidate { request, spare_name: None })];
+        }
+        match Box::pin(self.discover_systems(requester, request)).await {
+            Ok(candidates) => candidates.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        }
+    }
+
+    async fn check_login(
+        &self,
+        requester: &Requester,
+        probe: Option<v1::ProbeBmcRequest>,
+    ) -> Result<(), NotEnrolled> {
+        let Some(probe) = probe else { return Ok(()) };
+        let error = self.probe_bmc(requester, probe).await?.error;
+        if error.is_empty() {
+            return Ok(());
+        }
+        Err(NotEnrolled::Bmc(format!(
+            "{error}; the node keeps its login and certificate. `bessemer node set` changes them \
+             without this check"
+        )))
+    }
+
+    async fn finish_enrolling(
+        &self,
+        mut machine: v1::EnrolledMachine,
+        commands: Result<Vec<Command>, NotEnrolled>,
+        is_dry_run: bool,
+    ) -> v1::EnrolledMachine {
+        let error = match commands {
+            Ok(commands) if is_dry_run || commands.is_empty() => None,
+            Ok(commands) => Box::pin(self.commit(commands)).await.err().map(NotEnrolled::from),
+            Err(error) => Some(error),
+        };
+        if error.is_some() || (is_dry_run && !machine.existed) {
+            machine.node_id.clear();
+        }
+        machine.is_bmc_error = matches!(error, Some(NotEnrolled::Bmc(_)));
+        if let Some(NotEnrolled::Refused(failure)) = &error {
+            machine.error_reason = failure.reason();
+        }
+        machine.error = error.map(|error| error.to_string()).unwrap_or_default();
+        machine
+    }
+}
+
+impl Batch<'_> {
+    /// The commands for one machine.
+    fn decide(
+        &mut self,
+        candidate: Candidate,
+        machine: &mut v1::EnrolledMachine,
+    ) -> Result<Vec<Command>, NotEnrolled> {
+        let Candidate { mut request, spare_name } = candidate;
+        if let Some(spare_name) = spare_name.filter(|_| self.named(&request.name).is_some()) {
+            request.name = spare_name;
+        }
+        machine.name.clone_from(&request.name);
+        let mut commands = Vec::new();
+        let node = if let Some(node) = self.existing(&request)? {
+            machine.name = node.label();
+            machine.existed = true;
+            let id = node.id;
+            let given = spec::from_proto(request.spec.as_ref())?;
+            existing::check_protections(&self.state, &given, node)?;
+            let changes = existing::changes(
+                &given,
+                &node.spec,
+                &self.api.unsealed_driver_info(node),
+                machine,
+            );
+            if !changes.is_empty() {
+                let expected_version = Some(node.version);
+                commands.push(self.apply(CommandBody::UpdateNode {
+                    node: id,
+                    expected_version,
+                    changes,
+                })?);
+            }
+            let lacks = |address: &String| {
+                self.state.ports().of(id).all(|it| address.parse() != Ok(it.spec.address))
+            };
+            if request.port_addresses.iter().any(lacks) || !self.port_updates(id)?.is_empty() {
+                machine.not_applied.push("ports".to_owned());
+            }
+            id
+        } else {
+            self.check_unused(&request)?;
+            check_address(&spec::from_proto(request.spec.as_ref())?)?;
+            let (node, body) = self.api.create_command(request)?;
+            commands.push(self.apply(body)?);
+            for update in self.port_updates(node)? {
+                commands.push(self.apply(update)?);
+            }
+            node
+        };
+        machine.node_id = node.to_string();
+        let of_node = |it| mistakes::of_node(None, &self.state, it, &mistakes::whole_spec());
+        machine.warnings = self.state.node(node).map(of_node).unwrap_or_default();
+        self.seen.insert(node);
+        let state = self.state.node(node).map(|node| node.provision.state);
+        if self.request.manage && state == Some(ProvisionState::Enroll) {
+            let expected_version =
+                self.state.node(node).filter(|_| machine.existed).map(|node| node.version);
+            commands.push(self.apply(CommandBody::from(
+                Order::new(node, Action::Manage).at_version(expected_version),
+            ))?);
+        }
+        Ok(commands)
+    }
+
+    /// Tries the new login of a verified Redfish node, so that an old file cannot replace one that
+    /// works. Discovery has tried it already, and a dry run contacts no BMC.
+    fn login_probe(&self, machine: &v1::EnrolledMachine) -> Option<v1::ProbeBmcRequest> {
+        if machine.updated.is_empty() || self.request.discover || self.request.dry_run {
+            return None;
+        }
+        let node = self.state.node(machine.node_id.parse().ok()?)?;
+        let is_new =
+            matches!(node.provision.state, ProvisionState::Enroll | ProvisionState::Verifying);
+        if is_new || !node.spec.hardware_type()?.is_redfish() {
+            return None;
+        }
+        let mut probe = v1::ProbeBmcRequest::default();
+        probe.driver_info = Some(json::to_proto(&self.api.unsealed_driver_info(node)));
+        probe.conductor_group.clone_from(&node.spec.conductor_group);
+        probe.read_systems = true;
+        Some(probe)
+    }
+
+    /// The commands that give a node's ports the request's further fields.
+    fn port_updates(&self, node: NodeId) -> Result<Vec<CommandBody>, Invalid> {
+        let mut updates = Vec::new();
+        for known in self.state.ports().of(node) {
+            let Some(given) = self.ports.get(&known.spec.address) else { continue };
+            let changes = PortChange::between(&known.spec, port::spec_from_proto(node, given)?);
+            if !changes.is_empty() {
+                updates.push(CommandBody::UpdatePort {
+                    port: known.id,
+                    expected_version: None,
+                    changes,
+                });
+            }
+        }
+        Ok(updates)
+    }
+
+    fn apply(&mut self, body: CommandBody) -> Result<Command, RequestError> {
+        let command = self.api.sealed(Caller::once(self.actor.clone()), body)?;
+        self.state.apply(&command).0?;
+        Ok(command)
+    }
+
+    fn named(&self, name: &str) -> Option<&Node> {
+        self.state.node_by_name(&name.parse().ok()?)
+    }
+
+    /// The node that the machine has already.
+    fn existing(&self, request: &v1::CreateNodeRequest) -> Result<Option<&Node>, NotEnrolled> {
+        let spec = spec::from_proto(request.spec.as_ref())?;
+        let prefix = spec.hardware_type().and_then(HardwareType::key_prefix);
+        let Some(address) =
+            prefix.and_then(|it| spec.driver_info.get(&format!("{it}_address"))?.as_str())
+        else {
+            if request.name.is_empty() {
+                return Err(Invalid::new("name", "", "is required without a BMC address").into());
+            }
+            return Ok(self.named(&request.name).filter(|node| !self.seen.contains(&node.id)));
+        };
+        let nodes = self.state.nodes_on_bmc_of(&spec);
+        let takes_any_name = self.request.discover || request.name.is_empty();
+        let is_meant = |node: &&Node| {
+            !self.seen.contains(&node.id) && (takes_any_name || node.label() == request.name)
+        };
+        match (nodes.iter().copied().find(is_meant), nodes.first()) {
+            (None, Some(owner)) => {
+                let host = address.rsplit("://").next().unwrap_or_default().rsplit('@').next();
+                Err(taken(format!("BMC {}", host.unwrap_or_default()), owner))
+            }
+            (meant, _) => Ok(meant),
+        }
+    }
+
+    fn check_unused(&self, request: &v1::CreateNodeRequest) -> Result<(), NotEnrolled> {
+        for address in request.port_addresses.iter().filter_map(|address| address.parse().ok()) {
+            let port = self.state.ports().find(&LinkKey::Address(address));
+            if let Some(owner) = port.and_then(|port| self.state.node(port.spec.node)) {
+                return Err(taken(format!("MAC address {address}"), owner));
+            }
+        }
+        self.named(&request.name)
+            .map_or(Ok(()), |owner| Err(taken(format!("name {}", request.name), owner)))
+    }
+}
+
+fn by_address(
+    ports: Vec<v1::PortSpec>,
+    entries: &[v1::CreateNodeRequest],
+) -> Result<HashMap<MacAddress, v1::PortSpec>, Invalid> {
+    let listed = entries.iter().flat_map(|it| &it.port_addresses);
+    let listed: HashSet<MacAddress> = listed.filter_map(|it| it.parse().ok()).collect();
+    let keyed = |port: v1::PortSpec| match port.address.parse() {
+        Ok(address) if listed.contains(&address) => Ok((address, port)),
+        _ => Err(Invalid::new("ports.address", &port.address, "is in no machine's port_addresses")),
+    };
+    ports.into_iter().map(keyed).collect()
+}
+
+fn taken(what: String, owner: &Node) -> NotEnrolled {
+    NotEnrolled::Taken { what, owner: owner.label() }
+}

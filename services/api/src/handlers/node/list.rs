@@ -1,0 +1,149 @@
+//! Pages and selections of nodes.
+
+use bessemer_access::Who;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::node::Node;
+use bessemer_domain::node::queries::{check_selector, of_selector};
+use bessemer_domain::selector::queries::Impact;
+use bessemer_domain::selector::{NodeKey, Selector};
+use bessemer_domain::{Cause, Invalid, RequestError, State};
+use bessemer_proto::{message, v1};
+use bessemer_secrets::has_unsealed;
+use bessemer_wire::filter;
+
+use crate::handlers::api::{Api, Freshness};
+use crate::handlers::caller::Requester;
+use crate::handlers::{page, project};
+
+impl Api {
+    pub(super) async fn node_page(
+        &self,
+        request: v1::ListNodesRequest,
+        who: &Who,
+    ) -> Result<v1::ListNodesResponse, RequestError> {
+        let size = page::size(request.page_size);
+        let after = page::after(&request.page_token)?.map(NodeId::new);
+        let filter = Filter::try_new(request.filter.unwrap_or_default())?;
+        let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
+        let nodes = state
+            .nodes_after(after)
+            .filter(|node| filter.matches(who.project(), &state, node))
+            .map(|node| {
+                (node.id.as_uuid(), self.listed(who.project(), &state, node, request.with_problems))
+            });
+        let (nodes, next_page_token, revision) =
+            page::fill_at(&state, &request.page_token, nodes, size);
+        let history_id = history_id(&state);
+        Ok(v1::ListNodesResponse {
+            nodes,
+            next_page_token,
+            revision,
+            history_id,
+            selector_applied: filter.has_selector,
+        })
+    }
+
+    pub(crate) async fn select_nodes(
+        &self,
+        requester: &Requester,
+        request: v1::SelectNodesRequest,
+    ) -> Result<v1::SelectNodesResponse, RequestError> {
+        if request.selector.trim().is_empty() {
+            return Err(
+                Invalid::new("selector", "", "is required; ListNodes lists all nodes").into()
+            );
+        }
+        let filter = Filter { selector: request.selector.parse()?, has_selector: true };
+        let impact: Impact = request.action.parse()?;
+        let unallocated = impact.skips_allocated(Some(&filter.selector));
+        let project = requester.who.project();
+        let state = self.state(Freshness::Latest).await?;
+        let nodes =
+            state.nodes().filter(|node| filter.matches(project, &state, node)).map(|node| {
+                let cause =
+                    impact.skips(&state, node, Some(&filter.selector)).map_or("", Cause::as_str);
+                message!(v1::SelectedNode {
+                    id: node.id.to_string(),
+                    label: node.label(),
+                    skip_cause: cause.to_owned()
+                })
+            });
+        let warnings = judge_selector(project, &state, &filter.selector, impact)?;
+        Ok(message!(v1::SelectNodesResponse { nodes: nodes.collect(), unallocated, warnings }))
+    }
+
+    pub(crate) fn listed(
+        &self,
+        project: Option<&str>,
+        state: &State,
+        node: &Node,
+        with_problems: bool,
+    ) -> v1::Node {
+        let mut message = self.node_message_for(project, state, node);
+        if let Some(status) =
+            message.status.as_mut().filter(|_| with_problems && !project::is_lessee(project, node))
+        {
+            status.problems = self
+                .problems(state, &project::View::new(project, state, node).node_with_settings());
+            status.has_unsealed_secrets =
+                [&node.spec.driver_info, &node.spec.instance_info].into_iter().any(has_unsealed);
+        }
+        message
+    }
+}
+
+/// Compares a selector with the nodes as the caller sees them, and returns the warnings.
+fn judge_selector(
+    project: Option<&str>,
+    state: &State,
+    selector: &Selector,
+    impact: Impact,
+) -> Result<Vec<String>, Invalid> {
+    let may_be_wrong =
+        selector.requirements.iter().any(|it| it.is_negated || matches!(it.key, NodeKey::Extra(_)));
+    let seen =
+        state.nodes().take_while(|_| may_be_wrong).filter(|it| project::is_seen(project, it));
+    let nodes =
+        Vec::from_iter(seen.map(|it| project::View::new(project, state, it).node_with_settings()));
+    let specs = Vec::from_iter(nodes.iter().map(|it| &*it.spec));
+    if impact != Impact::Reads {
+        let used = |key: &NodeKey| {
+            nodes.iter().flat_map(|it| state.values_of(key, it)).map(String::from).collect()
+        };
+        check_selector(selector, &specs, used)?;
+    }
+    Ok(of_selector(selector, &specs))
+}
+
+/// A request's filter, with its fields added to its selector.
+pub(super) struct Filter {
+    selector: Selector,
+    pub(super) has_selector: bool,
+}
+
+impl Filter {
+    pub(super) fn try_new(wanted: v1::NodeFilter) -> Result<Self, Invalid> {
+        let has_selector = !wanted.selector.is_empty();
+        let selector = filter::to_selector(wanted).map_err(|it| it.under("filter"))?;
+        Ok(Self { selector, has_selector })
+    }
+
+    /// A project cannot select by the notes of another.
+    pub(super) fn matches(&self, project: Option<&str>, state: &State, node: &Node) -> bool {
+        let seen = || {
+            let spec = project::View::new(project, state, node).node_with_settings().spec.clone();
+            Node { spec, ..node.clone() }
+        };
+        match project {
+            Some(_) if !project::is_seen(project, node) => false,
+            Some(_) if self.has_selector => state.selects(&self.selector, &seen()),
+            _ => state.selects(&self.selector, node),
+        }
+    }
+}
+
+/// Identifies the history in which revisions count. A restore reuses revisions.
+pub(crate) fn history_id(state: &State) -> String {
+    let restoration = state.restored().map(|it| it.id.to_string());
+    restoration.or_else(|| state.cluster_id().map(|it| it.to_string())).unwrap_or_default()
+}

@@ -1,0 +1,65 @@
+//! Releases and skips single nodes of a rollout.
+
+use bessemer_domain::model::ids::{NodeId, RolloutId};
+use bessemer_domain::rollout::rules::stages;
+use bessemer_domain::{CommandBody, Invalid, RequestError, State};
+use bessemer_proto::v1;
+use bessemer_wire::rollout;
+
+use super::find;
+use crate::handlers::api::{Api, Freshness};
+use crate::handlers::caller::Requester;
+use crate::handlers::reference::NodeReference;
+
+impl Api {
+    pub(crate) async fn release_rollout_node(
+        &self,
+        requester: &Requester,
+        request: v1::RolloutNodeRequest,
+    ) -> Result<v1::RolloutNode, RequestError> {
+        let (caller, request) = requester.identify("release_rollout_node", request)?;
+        if !request.reason.is_empty() {
+            let reason = "applies only to a skipped node; omit it";
+            return Err(Invalid::new("reason", &request.reason, reason).into());
+        }
+        let (rollout, node) = self.look(Freshness::Latest, |it| resolve(it, &request)).await??;
+        self.submit(caller, CommandBody::ReleaseTurn { rollout, node }).await?;
+        self.committed_turn(rollout, node)
+    }
+
+    pub(crate) async fn skip_rollout_node(
+        &self,
+        requester: &Requester,
+        request: v1::RolloutNodeRequest,
+    ) -> Result<v1::RolloutNode, RequestError> {
+        let (caller, request) = requester.identify("skip_rollout_node", request)?;
+        let reason = rollout::skip_reason_from_proto(&request)?;
+        let (rollout, node) = self.look(Freshness::Latest, |it| resolve(it, &request)).await??;
+        self.submit(caller, CommandBody::SkipTurn { rollout, node, reason }).await?;
+        self.committed_turn(rollout, node)
+    }
+
+    pub(super) fn committed_turn(
+        &self,
+        id: RolloutId,
+        node: NodeId,
+    ) -> Result<v1::RolloutNode, RequestError> {
+        let state = self.ledger.state();
+        let found = find(&state, &id.to_string())?;
+        let stage = stages(&state, found).find(|(its, ..)| *its == node);
+        let stage = stage.ok_or_else(|| RequestError::not_found("node", &node.to_string()))?;
+        Ok(rollout::turn_to_proto(&state, found, stage))
+    }
+}
+
+/// A node that was deleted can still be named by its id.
+fn resolve(
+    state: &State,
+    request: &v1::RolloutNodeRequest,
+) -> Result<(RolloutId, NodeId), RequestError> {
+    let node = match request.node.parse()? {
+        NodeReference::Id(id) => id,
+        name @ NodeReference::Name(_) => name.id(state)?,
+    };
+    Ok((find(state, &request.rollout)?.id, node))
+}
