@@ -18,7 +18,7 @@ DEPLOYED = {"deploying", "wait call-back", "active"}
 
 class Controller(unittest.TestCase):
     def test_controller_keeps_the_count_and_never_exceeds_it(self):
-        # The example takes no credentials.
+        # Only a cluster without logins records the example's own actor.
         with Fleet(members=3, tls=False) as fleet, Client(fleet.urls, timeout=SECONDS) as client:
             self.fleet, self.client, self.image = fleet, client, fleet.image()
             fleet.start_all()

@@ -27,7 +27,6 @@ while [ -e "hold-$1-$2" ]; do sleep 0.05; done
 
 class Orchestrator(unittest.TestCase):
     def setUp(self):
-        # The example takes no credentials.
         self.fleet = self.enterContext(Fleet(tls=False))
         self.fleet.start_all()
         self.client = self.enterContext(Client(self.fleet.urls, timeout=SECONDS))

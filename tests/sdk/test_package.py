@@ -25,6 +25,7 @@ def blocking(client: Client) -> str:
     client.nodes.GetNode(GetNodeRequest(nod="a"))  # call-arg
     client.nodes.GetNode(GetNodeRequest()).status.provison_state  # attr-defined
     client.nodes.GetNode(GetNodeRequest(), timeuot=1)  # call-arg
+    Client.from_environment("prod", tokn_file="a")  # call-arg
     client.site.ListHost  # attr-defined
     next(client.nodes.iter_nodes()).verison  # attr-defined
     next(client.images.PrepareImage(PrepareImageRequest())).imag  # attr-defined

@@ -7,6 +7,7 @@ from .client import Client
 from .errors import (
     CannotVerify,
     ClientClosed,
+    ConfigurationError,
     DeploymentWarning,
     HistoryBroken,
     HistoryIncomplete,
@@ -18,7 +19,7 @@ from .errors import (
     Unreachable,
     VerificationError,
 )
-from .options import CallOptions
+from .options import CallOptions, EnvironmentOptions
 from .streams import AsyncDuplexStream, AsyncStream, DuplexStream, Stream
 
 __all__ = [
@@ -32,8 +33,10 @@ __all__ = [
     "Checkpoint",
     "Client",
     "ClientClosed",
+    "ConfigurationError",
     "DeploymentWarning",
     "DuplexStream",
+    "EnvironmentOptions",
     "HistoryBroken",
     "HistoryIncomplete",
     "NodeCache",

@@ -2,11 +2,12 @@
 
 from collections.abc import Callable, Sequence
 from os import PathLike
+from pathlib import Path
 
 import grpc
 from typing_extensions import Self, Unpack
 
-from ._core import events, history, upload, wait
+from ._core import environment, events, history, upload, wait
 from ._core.aio import AsyncioTransport
 from ._core.caller import Caller
 from ._core.informer import ChangeHandler, Informer
@@ -14,7 +15,7 @@ from ._core.members import Members
 from .cache import AsyncNodeCache
 from .chain import Checkpoint, Verified
 from .goals import Goal
-from .options import CallOptions, Metadata
+from .options import CallOptions, EnvironmentOptions, Metadata
 from .streams import AsyncStream
 from .v1.async_stubs import AsyncServices
 from .v1.event_pb2 import Event
@@ -39,6 +40,15 @@ class AsyncClient(AsyncServices):
         members = Members(urls, AsyncioTransport(credentials), limit_seconds)
         self._caller = Caller(members).with_token(token).with_options(timeout=timeout, metadata=metadata, actor=actor)
         super().__init__(self._caller)
+        self.ca_file: Path | None = None
+
+    @classmethod
+    def from_environment(cls, context: str | None = None, **overrides: Unpack[EnvironmentOptions]) -> Self:
+        """Returns a client of the site that the `bessemer` command would use. This is not a coroutine."""
+        resolved = environment.resolve(context, overrides)
+        client = cls(**resolved.arguments)
+        client.ca_file = resolved.ca_file
+        return client
 
     async def watch(
         self,

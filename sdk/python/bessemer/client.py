@@ -2,11 +2,12 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from os import PathLike
+from pathlib import Path
 
 import grpc
 from typing_extensions import Self, Unpack
 
-from ._core import events, history, members, upload, wait
+from ._core import environment, events, history, members, upload, wait
 from ._core.blocking import BlockingTransport, run
 from ._core.caller import Caller
 from ._core.informer import ChangeHandler, Informer
@@ -14,7 +15,7 @@ from .cache import NodeCache
 from .chain import Checkpoint, Verified
 from .errors import NodeFailed
 from .goals import Goal
-from .options import CallOptions, Metadata
+from .options import CallOptions, EnvironmentOptions, Metadata
 from .streams import Stream
 from .v1.event_pb2 import Event
 from .v1.node_pb2 import ImageSpec, Node, NodeFilter
@@ -82,6 +83,21 @@ class Client(Services):
         cluster = members.Members(urls, BlockingTransport(credentials), limit_seconds)
         self._caller = Caller(cluster).with_token(token).with_options(timeout=timeout, metadata=metadata, actor=actor)
         super().__init__(self._caller)
+        self.ca_file: Path | None = None
+
+    @classmethod
+    def from_environment(cls, context: str | None = None, **overrides: Unpack[EnvironmentOptions]) -> Self:
+        """Returns a client of the site that the `bessemer` command would use, with the same credentials.
+
+        The first of these selects the site: `context`, `urls`, BESSEMER_API, BESSEMER_CONTEXT, the
+        current context, a local `bessemer dev`. Arguments override variables such as
+        BESSEMER_TOKEN_FILE, which override the context. Files are read once, and the client's
+        `ca_file` is the CA certificate that was chosen. Raises `ConfigurationError`.
+        """
+        resolved = environment.resolve(context, overrides)
+        client = cls(**resolved.arguments)
+        client.ca_file = resolved.ca_file
+        return client
 
     def watch(
         self,

@@ -6,6 +6,10 @@ from .v1.node_pb2 import Node
 from .v1.operation_pb2 import Operation
 
 
+class ConfigurationError(ValueError):
+    """`from_environment` found no site, or an unusable argument, variable or file."""
+
+
 class Refused(Exception):
     """The cluster rejected a request.
 

@@ -1,7 +1,9 @@
-"""The keyword arguments that every call accepts."""
+"""The keyword arguments of every call, and of `from_environment`."""
 
 from collections.abc import Mapping, Sequence
+from os import PathLike
 from typing import TypeAlias, TypedDict
+from uuid import UUID
 
 Metadata: TypeAlias = Mapping[str, str | bytes] | Sequence[tuple[str, str | bytes]]
 
@@ -17,3 +19,31 @@ class CallOptions(TypedDict, total=False):
 
     actor: str | None
     """The caller's name in the history, if the cluster does not authenticate callers."""
+
+
+class EnvironmentOptions(CallOptions, total=False):
+    """Like the options of the `bessemer` command, each overrides its variable and the context. `None` does not."""
+
+    urls: Sequence[str] | None
+    """The members, as a list or separated by commas. As with `--api`, no context is then used unless one is named."""
+
+    ca_file: str | PathLike[str] | None
+    """The site's CA certificate (PEM)."""
+
+    certificate_file: str | PathLike[str] | None
+    """A client certificate (PEM)."""
+
+    key_file: str | PathLike[str] | None
+    """The private key of the client certificate (PEM)."""
+
+    token_file: str | PathLike[str] | None
+    """A file with an access token."""
+
+    token: str | None
+    """An access token, instead of `token_file`."""
+
+    cluster_id: str | UUID | None
+    """Members of any other site count as unreachable."""
+
+    limit_seconds: float
+    """No retry starts after this time."""

@@ -1,6 +1,8 @@
 """Keeps COUNT machines of a resource class deployed, and replaces those whose deployment fails.
 
-Usage: controller.py API[,API...] POOL RESOURCE_CLASS COUNT IMAGE_FILE
+    controller.py web gold 3 debian.qcow2
+
+It finds the site and its credentials as the `bessemer` command does.
 
 All state is in the cluster. Each machine holds one of the allocations POOL-0, POOL-1, ..., whose
 names are unique, so neither a restart nor a second controller can deploy more than COUNT.
@@ -8,6 +10,7 @@ Each change of a node carries the version that it was decided on, so a stale cac
 The client gives each request a command id, so a retry after a leader failure has no second effect.
 """
 
+import argparse
 import logging
 import re
 import sys
@@ -15,7 +18,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from bessemer import Client, NodeCache, Refused, Unreachable
+from bessemer import Client, ConfigurationError, NodeCache, Refused, Unreachable
 from bessemer.v1 import allocation_pb2 as allocations
 from bessemer.v1 import node_pb2 as nodes
 
@@ -88,12 +91,12 @@ class Pool:
                 api.UndeployNode(nodes.NodeVerbRequest(node=uuid, version=version))
 
 
-def main(api: str, name: str, resource_class: str, count: str, image_file: str) -> None:
+def main(context: str | None, api: str | None, name: str, resource_class: str, count: int, image_file: str) -> None:
     logging.basicConfig(level=logging.INFO)
-    with Client(api.split(","), actor=f"pool-{name}") as client:
+    with Client.from_environment(context, urls=api, actor=f"pool-{name}") as client:
         deployment = nodes.DeploymentSpec(image=client.upload_if_needed(image_file))
         with client.node_cache(nodes.NodeFilter(resource_class=resource_class)) as cache:
-            pool = Pool(client, cache, name, resource_class, int(count), deployment)
+            pool = Pool(client, cache, name, resource_class, count, deployment)
             while True:
                 with retried_later():
                     pool.reconcile()
@@ -101,4 +104,14 @@ def main(api: str, name: str, resource_class: str, count: str, image_file: str) 
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("api", nargs="?", help="the members' URLs, separated by commas; they use no context")
+    parser.add_argument("--context", help="a context of the `bessemer` command")
+    parser.add_argument("name", metavar="POOL")
+    parser.add_argument("resource_class", metavar="RESOURCE_CLASS")
+    parser.add_argument("count", metavar="COUNT", type=int)
+    parser.add_argument("image_file", metavar="IMAGE_FILE")
+    try:
+        main(**vars(parser.parse_intermixed_args()))
+    except (ConfigurationError, Refused, Unreachable) as error:
+        sys.exit(f"error: {error}")

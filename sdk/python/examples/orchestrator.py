@@ -9,6 +9,8 @@ status is then 1, as it is after an abort.
 A file in STATE_DIR marks each node from before its drain until after its uncordon. A restart
 therefore forgets no drained node, and never uncordons a node that only someone else has drained.
 Run one orchestrator for each rollout.
+
+It finds the site and its credentials as the `bessemer` command does.
 """
 
 import argparse
@@ -20,7 +22,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from bessemer import Client, Refused, Unreachable
+from bessemer import Client, ConfigurationError, Refused, Unreachable
 from bessemer.v1.rollout_pb2 import GetRolloutRequest, RolloutNode, RolloutNodeRequest, RolloutStatus
 
 POLL_SECONDS = 1
@@ -100,14 +102,15 @@ class Orchestrator:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("api", help="the members' URLs, separated by commas")
+    parser.add_argument("api", nargs="?", help="the members' URLs, separated by commas; they use no context")
+    parser.add_argument("--context", help="a context of the `bessemer` command")
     parser.add_argument("rollout", help="name or id")
     parser.add_argument("--drain", required=True)
     parser.add_argument("--uncordon", required=True)
     parser.add_argument("--state-dir", required=True, type=Path)
-    arguments = parser.parse_args()
+    arguments = parser.parse_intermixed_args()
     logging.basicConfig(level=logging.INFO)
-    with Client(arguments.api.split(","), actor="orchestrator") as client:
+    with Client.from_environment(arguments.context, urls=arguments.api, actor="orchestrator") as client:
         rollout = client.rollouts.GetRollout(GetRolloutRequest(rollout=arguments.rollout))
         if not rollout.spec.wait_for_release:
             parser.error("the rollout was started without --wait-for-release")
@@ -122,4 +125,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except (ConfigurationError, Refused, Unreachable) as error:
+        sys.exit(f"error: {error}")
