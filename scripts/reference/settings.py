@@ -51,7 +51,7 @@ def section() -> list[str]:
 
 
 def row(entry: str) -> list[str]:
-    match = re.fullmatch(r'(.*)\n +\w+<\w+>: "(.*)" = (OFF|".*"), Kind::(.*);', entry.strip())
+    match = re.fullmatch(r'(.*)\n +\w+<[\w<>]+>: "(.*)" = (OFF|".*"), Kind::(.*);', entry.strip())
     if not match:
         raise SystemExit(f"{FILE} has the unexpected entry {entry!r}; update scripts/reference/settings.py")
     description, key, default, kind = match.groups()

@@ -513,7 +513,7 @@ pub(crate) mod tests {
                 "deploy_steps": [{"step": "flash", "args": args, "priority": 90}],
             });
             let limits = json!({"canary": 1, "max_in_flight": 1, "max_failed_percent": 0});
-            let spec = json!({"work": {"deploy": {"spec": deployment}}, "limits": limits});
+            let spec = json!({"work": {"deploy": {"spec": deployment}}, "limits": limits, "skips_allocated": false});
             let data = json!({"rollout": Uuid::nil(), "spec": spec, "nodes": []});
             serde_json::from_value(json!({"type": "create_rollout", "data": data})).unwrap()
         };

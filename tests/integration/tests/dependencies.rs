@@ -300,7 +300,7 @@ fn sources(directory: &str) -> Vec<(String, String)> {
 fn core_imports_run_one_way() {
     let mut layers = BTreeSet::new();
     for (module, text) in core_modules() {
-        for path in imports(&text, &module) {
+        for path in imports(&text, &module).into_iter().filter(|path| !path.is_empty()) {
             let (from, to) = (core_layer(&module), core_layer(&path));
             // The crate's root has names of several layers.
             let is_module = path[0].starts_with(char::is_lowercase);
@@ -336,7 +336,7 @@ fn core_types_have_methods_only_in_their_own_layer() {
 }
 
 /// These files define the level, store it, or copy it from a command to an event.
-const CARRIERS_OF_THE_LEVEL: [&str; 8] = [
+const CARRIERS_OF_THE_LEVEL: [&str; 9] = [
     "lib.rs",
     "model/mod.rs",
     "model/feature.rs",
@@ -344,6 +344,7 @@ const CARRIERS_OF_THE_LEVEL: [&str; 8] = [
     "site/decide/cluster.rs",
     "machine/decide/dispatch.rs",
     "machine/event/mod.rs",
+    "machine/state/mod.rs",
     "machine/state/stored.rs",
 ];
 
@@ -540,7 +541,8 @@ fn no_code_searches_for_a_phrase_of_our_own() {
     };
     let mut found = Vec::new();
     for (name, text) in ["crates", "services", "cli"].into_iter().flat_map(sources) {
-        if name.contains("test") || READERS_OF_TEXT.contains(&name.as_str()) {
+        let is_conversion = name.starts_with("crates/domain/src/migrate/");
+        if name.contains("test") || is_conversion || READERS_OF_TEXT.contains(&name.as_str()) {
             continue;
         }
         let product = text.split("\nmod tests {").next().unwrap();

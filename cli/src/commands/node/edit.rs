@@ -239,7 +239,7 @@ async fn confirm_deletion(
 ) -> Result<BTreeMap<String, Node>, Failure> {
     let nodes = meant.read(session).await?;
     let table = format!("{}\n", NODES.table(&nodes, false, SystemTime::now()).render());
-    confirm::action(&table, "delete", &Vec::from_iter(nodes.iter().map(super::label)))?;
+    confirm::action(&table, "delete", &Vec::from_iter(nodes.iter().map(super::name::label)))?;
     Ok(meant.clone().names().into_iter().zip(nodes).collect())
 }
 

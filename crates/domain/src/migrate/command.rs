@@ -133,3 +133,56 @@ fn preview(mut terms: Value) -> Result<Option<PreviewCondition>> {
     }
     Ok(parse::<Option<_>>(take(&mut terms, "expectation"))?.map(PreviewCondition::Confirmed))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::machine::EventRecord;
+    use crate::migrate::Reader;
+
+    #[test]
+    fn every_frozen_order_that_was_accepted_is_read_and_accepted_again() {
+        let scenarios = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/core/frozen"));
+        let (mut orders, mut refused) = (0, Vec::new());
+        for scenario in scenarios.unwrap().map(|entry| entry.unwrap().path()) {
+            let [commands, events] = ["commands.jsonl", "events.jsonl"]
+                .map(|name| fs::read_to_string(scenario.join(name)).unwrap());
+            let decoded = |line| (EventRecord::decode(str::as_bytes(line)).unwrap(), line);
+            let mut events = events.lines().map(decoded).peekable();
+            let mut reader = Reader::default();
+            for line in commands.lines() {
+                // No later version has this command; the reader folds its event.
+                if line.contains("raise_feature_level") {
+                    let id = serde_json::from_str::<Value>(line).unwrap()["id"].take();
+                    while let Some((record, line)) =
+                        events.next_if(|it| json!(it.0.command_id) == id)
+                    {
+                        reader.fold(&record, reader.tip().hash.chain(line.as_bytes()));
+                    }
+                    continue;
+                }
+                let state = reader.clone().into_state();
+                let command = decode(&state, line.as_bytes()).expect(line);
+                let mut was_accepted = false;
+                while let Some((record, line)) = events.next_if(|it| it.0.command_id == command.id)
+                {
+                    reader.fold(&record, reader.tip().hash.chain(line.as_bytes()));
+                    was_accepted = true;
+                }
+                let is_order = matches!(
+                    command.body,
+                    CommandBody::Order(_) | CommandBody::CreateRollout { .. }
+                );
+                if is_order && was_accepted {
+                    orders += 1;
+                    let name = scenario.file_name().unwrap().display();
+                    refused.extend(state.check(&command).err().map(|it| format!("{name}: {it}")));
+                }
+            }
+        }
+        assert!(orders > 200, "{orders}");
+        assert_eq!(refused, [""; 0]);
+    }
+}

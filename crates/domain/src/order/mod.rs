@@ -3,7 +3,8 @@
 //! A front end parses what its caller has sent. For a deployment that is a [`DeployRequest`], in
 //! which any part may be absent. `resolve` completes it from the node and its previous deployment.
 //! The resulting [`Order`] is what a preview shows and the command carries. A rollout holds a
-//! [`DeployOrder`], and completes it for each node by the same function.
+//! [`DeployOrder`], and completes it for each node by `State::complete_rebuild`, as
+//! `resolve` does.
 
 mod conditions;
 mod content;

@@ -140,7 +140,7 @@ settings! {
     /// Runbooks; a node's baseline is the first that suits its traits, or else that of cleaning.
     BASELINES<String>: "firmware.baselines" = OFF, Kind::RunbookList;
     /// The deploy interfaces that nodes may use.
-    DEPLOY_INTERFACES<List<DeployInterface> >: "enabled_deploy_interfaces" = "all", Kind::DeployInterfaces;
+    DEPLOY_INTERFACES<List<DeployInterface>>: "enabled_deploy_interfaces" = "all", Kind::DeployInterfaces;
     /// The deploy interface of new nodes that name none.
     DEFAULT_DEPLOY_INTERFACE<DeployInterface>: "default_deploy_interface" = OFF, Kind::DeployInterface;
     /// The deploy interfaces that are granted to projects, as PROJECT:INTERFACE; `*` matches all.
@@ -186,7 +186,7 @@ settings! {
     /// The least silence before voters elect a new leader. Applies when an API service restarts.
     ELECTION_TIMEOUT<u64>: "raft.election_timeout_milliseconds" = "1000", Kind::Number(200, 60_000);
     /// The gRPC URLs of image caches other than those of the hosts.
-    IMAGE_CACHES<List<String> >: "image_caches" = "", Kind::Urls;
+    IMAGE_CACHES<List<String>>: "image_caches" = "", Kind::Urls;
     /// The number of caches that hold each image.
     IMAGE_COPIES<u32>: "image_copies" = "2", Kind::Number(1, 100);
     /// Whether machines that are given the same image in one project pass it on to each other.
@@ -274,9 +274,9 @@ settings! {
     /// The required claim `aud`, which is also the client id for the dashboard's sign-in.
     OIDC_AUDIENCE<String>: "oidc.audience" = OFF, Kind::Text;
     /// The roles of the provider's groups, as GROUP:ROLE,GROUP:ROLE.
-    OIDC_ROLES<List<String> >: "oidc.roles" = OFF, Kind::Roles;
+    OIDC_ROLES<List<String>>: "oidc.roles" = OFF, Kind::Roles;
     /// The scopes for the dashboard's sign-in.
-    OIDC_SCOPES<List<String> >: "oidc.scopes" = "openid,profile", Kind::Text;
+    OIDC_SCOPES<List<String>>: "oidc.scopes" = "openid,profile", Kind::Text;
     /// The claim that holds the groups.
     OIDC_GROUPS_CLAIM<String>: "oidc.groups_claim" = "groups", Kind::Text;
     /// The claim that holds the user's name.

@@ -2,15 +2,16 @@
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::{ConductorId, NodeId};
-use bessemer_domain::node::ProvisionState;
+use bessemer_domain::node::{FieldChange, ProvisionState};
 use bessemer_domain::order::Action;
 use bessemer_domain::plan::{Step, StepReport};
 use bessemer_domain::rollout::{RolloutSpec, RolloutVerb, RolloutWork, Standing};
 
+use crate::rollout_schedules::per_rack;
 use crate::rollouts::{create, fleet, id, spec, steer, succeed};
 use crate::world::{World, deployment};
 
-fn rebuilding(canary: u32) -> (World, Vec<NodeId>) {
+fn deployed() -> (World, Vec<NodeId>) {
     let (mut world, nodes) = fleet(3);
     let conductor = ConductorId::try_new("c1").unwrap();
     world.expect(CommandBody::AnnounceHttpUrl { conductor, url: Some("http://c1".to_owned()) });
@@ -20,10 +21,15 @@ fn rebuilding(canary: u32) -> (World, Vec<NodeId>) {
         world.verb(Action::Deploy(deployment().into())).unwrap();
         world.settle();
     }
+    world.subject = nodes[0];
+    (world, nodes)
+}
+
+fn rebuilding(canary: u32) -> (World, Vec<NodeId>) {
+    let (mut world, nodes) = deployed();
     let spec =
         RolloutSpec { work: RolloutWork::Rebuild(deployment().into()), ..spec(canary, 1, 0) };
     create(&mut world, 1, &spec, &nodes).unwrap();
-    world.subject = nodes[0];
     (world, nodes)
 }
 
@@ -78,4 +84,15 @@ fn abort_frees_a_canary_that_still_waits() {
     for node in nodes {
         assert_eq!(world.state.node(node).unwrap().provision.state, ProvisionState::Active);
     }
+}
+
+#[test]
+fn rebuild_with_a_limit_for_racks_waits_for_a_real_system() {
+    let (mut world, nodes) = deployed();
+    world.register_for("c2", 2, &["redfish"]);
+    world.update(FieldChange::Driver("redfish".to_owned())).unwrap();
+    let spec = RolloutSpec { work: RolloutWork::Rebuild(deployment().into()), ..spec(0, 1, 0) };
+    crate::rollout_schedules::create(&mut world, spec, per_rack(1, false), &nodes[..1]).unwrap();
+    let last = world.node().plan.as_ref().unwrap().steps.last().unwrap();
+    assert_eq!(last.step, Step::WaitForSystem);
 }

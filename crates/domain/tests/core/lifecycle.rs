@@ -12,7 +12,7 @@ use bessemer_domain::plan::queries::{Effect, waiting_on};
 use bessemer_domain::plan::{Step, StepReport, StepResult};
 use bessemer_domain::{Command, CommandBody, ErrorKind, Event, State, Timestamp};
 use serde_json::json;
-use uuid::{Uuid, Variant};
+use uuid::Uuid;
 
 use crate::world::{World, deployment, inventory, mirror, node_id, raw_over_http, resolved};
 
@@ -408,31 +408,18 @@ fn command_id_reused_for_another_request_is_rejected() {
 }
 
 #[test]
-fn rebuild_without_spec_keeps_prefix_of_manifest_deployment_id() {
+fn only_a_repeat_keeps_the_digest_of_a_manifest() {
     let mut world = World::available();
-    let id = Uuid::from_u128(0x0123_4567_89ab_8def_8000_0000_0000_0001);
-    let verb = Action::Deploy(deployment().into());
-    let applied = Command::new(
-        CommandId::new(id),
-        "test",
-        world.state.now(),
-        CommandBody::from(Order::new(node_id(), verb)),
-    );
-    world.state.apply(&applied).0.unwrap();
-    world.settle();
-    let held = |world: &World| world.node().deployment.as_ref().unwrap().id;
-    assert_eq!(held(&world).as_uuid(), id);
-
-    world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap();
-    let (again, command) = (held(&world).as_uuid(), world.commands.last().unwrap().id);
-    assert_ne!(again, id, "a rebuild is a new deployment");
-    assert_eq!(again.as_u64_pair().0, id.as_u64_pair().0);
-    assert_eq!(again.get_variant(), Variant::RFC4122);
-    assert_eq!(world.node().plan.as_ref().unwrap().id, command);
-
-    world.settle();
-    world.verb(Action::Rebuild(deployment().into())).unwrap();
-    assert_eq!(held(&world), world.commands.last().unwrap().id, "a new spec gets a new id");
+    let manifest_digest = Some("0123456789ab8def".to_owned());
+    let applied = DeployOrder { manifest_digest: manifest_digest.clone(), ..deployment().into() };
+    world.verb(Action::Deploy(Box::new(applied))).unwrap();
+    let held = |world: &World| world.node().deployment.as_ref().unwrap().manifest_digest.clone();
+    for (order, expected) in [(DeployOrder::repeat(), manifest_digest), (deployment().into(), None)]
+    {
+        world.settle();
+        world.verb(Action::Rebuild(order)).unwrap();
+        assert_eq!(held(&world), expected);
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The API's core: authorization within a project, validation and commit. An operation takes a
+//! The API's core: authorization within a project, validation and commit. A handler takes a
 //! [`caller::Requester`] and a typed request, and knows nothing of gRPC, HTTP or HTML. The front
 //! ends call it, and never each other.
 

@@ -269,9 +269,14 @@ async fn incomplete_deployment_is_refused_with_the_labels_of_the_form() {
         ("image", "http://h/a.raw"),
         ("checksum", &"0".repeat(64)),
         ("hostname", "web-1"),
+        ("kexec", "true"),
     ])
     .await;
     assert_eq!(status, 303);
+    let filter =
+        v1::EventFilter { types: vec!["node.kexec_advanced".into()], ..Default::default() };
+    let events = v1::ListEventsRequest { filter: Some(filter), ..Default::default() };
+    assert_eq!(running.client.list_events(events).await.unwrap().events.len(), 1);
     let status = running.get("m1").await.status.unwrap();
     assert_eq!(status.provision_state, "deploying");
     let drive = status.deployment.unwrap().spec.unwrap().config_drive.unwrap();

@@ -14,10 +14,11 @@ use tokio::time::timeout;
 
 use super::agent::vacancy;
 use super::boot::boot_mode;
+use super::boot::image_request::raw_source;
 use super::common::context::{Context, bmc, deploy_plan, node_if, observe, read};
 use super::common::job::{Failure, Job};
 use super::common::machine;
-use super::deployment::{image, ramdisk};
+use super::deployment::ramdisk;
 use super::{config_drive, playbook};
 use crate::bmc::gate::boot_mode_from_hardware;
 use crate::http::boot_media::Boot;
@@ -118,7 +119,7 @@ async fn check_sources(context: &Context, job: &Job, node: &Node) -> Result<(), 
     }
     if has(Step::WriteImage) && deployment.spec.image_download_source != ImageDownloadSource::Local
     {
-        image::raw_source(context, job, &deployment.spec).await?;
+        raw_source(context, job, &deployment.spec).await?;
     }
     Ok(())
 }

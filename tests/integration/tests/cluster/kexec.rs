@@ -44,4 +44,8 @@ async fn order_preview_and_operation_say_why_the_firmware_boots() {
     // A call that no deployment waits for must not hold its system.
     let url = hook.split_once("urls='").unwrap().1.split(['\'', ' ']).next().unwrap();
     assert_eq!(reqwest::Client::new().post(url).send().await.unwrap().status(), 200);
+
+    let output = run("node rebuild m --wait-for-boot --boot-timeout 30m -o json").await;
+    let rebuilt: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(rebuilt["status"]["deployment"]["spec"]["boot_timeout_seconds"], 1800);
 }

@@ -136,7 +136,7 @@ pub(super) async fn fields(
                     " Choose the root disk again"
                 }
             }
-            label { input type="checkbox" name="wait_for_boot" value="true" checked[values.wait_for_boot]; " Fail unless the system reports in within 30 minutes" }
+            label { input type="checkbox" name="wait_for_boot" value="true" checked[values.wait_for_boot]; " Fail unless the system reports in (it has at least 30 minutes)" }
             label {
                 input type="checkbox" name="kexec" value="true" checked[values.kexec];
                 " Start the system by kexec, without a firmware boot (needs cloud-init and a config drive)"

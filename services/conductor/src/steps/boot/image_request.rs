@@ -1,14 +1,15 @@
 //! The request for a node's image, with the node's registry login.
 
 use bessemer_domain::Reason;
-use bessemer_domain::deployment::{DeploymentSpec, ImageSpec};
+use bessemer_domain::deployment::{DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec};
 use bessemer_domain::node::Node;
-use bessemer_proto::v1::{PrepareImageRequest, SourceAccess};
+use bessemer_domain::node::observation::Observation;
+use bessemer_proto::v1::{DescribeSourceRequest, PrepareImageRequest, RawSource, SourceAccess};
 use bessemer_secrets::{explain_login, registry_login};
-use bessemer_wire::deployment::image_spec_to_proto;
+use bessemer_wire::deployment::{image_spec_from_proto, image_spec_to_proto};
 use bessemer_wire::source_access;
 
-use crate::steps::common::context::{Context, node_of};
+use crate::steps::common::context::{Context, node_of, observe};
 use crate::steps::common::job::{Failure, Job};
 
 /// The login for the image's registry: the instance's, or else the node's. Empty if there is none,
@@ -62,4 +63,48 @@ pub(crate) fn prepare_request(
 pub(crate) fn image_of(spec: &DeploymentSpec) -> Result<&ImageSpec, Failure> {
     let missing = || Failure::new(Reason::ImageMissing, "the deployment names no image");
     spec.image.as_ref().ok_or_else(missing)
+}
+
+/// The URL and digest of an image that the agent downloads itself. A cache reads the checksum file
+/// and signs the temporary URL, where those are needed.
+pub(crate) async fn raw_source(
+    context: &Context,
+    job: &Job,
+    spec: &DeploymentSpec,
+) -> Result<RawSource, Failure> {
+    let image = image_of(spec)?;
+    let recorded = context.cluster.replica.look(|state| state.source_checksum(job.node).cloned());
+
+    let temporary_url = spec.image_download_source == ImageDownloadSource::Swift;
+    let mut given = image_spec_to_proto(image);
+    let mut url = image.source.clone();
+    if temporary_url || !matches!(image.checksum, Some(ImageChecksum::Digest { .. })) {
+        let request = DescribeSourceRequest {
+            image: Some(given),
+            read_checksum_file: true,
+            temporary_url,
+            access: source_access(context, &*node_of(context, job)?),
+            ..Default::default()
+        };
+        let described = job.retry(async || context.images.describe_source(&request).await).await?;
+        given = described.image.unwrap_or_default();
+        if let Some(checksum) =
+            image_spec_from_proto(&given).ok().and_then(|it| it.checksum).filter(|_| !temporary_url)
+        {
+            if recorded.is_some_and(|recorded| recorded != checksum) {
+                let message = format!("the checksum file now lists other content for {url}");
+                return Err(Failure::new(Reason::ImageChanged, message));
+            }
+            observe(context, job, Observation::SourceChecksum(checksum)).await?;
+        }
+        if temporary_url {
+            url = described.temporary_url;
+        }
+    }
+    Ok(RawSource {
+        url,
+        hash_algo: given.os_hash_algo,
+        hash_value: given.os_hash_value,
+        disk_format: given.disk_format,
+    })
 }

@@ -4,21 +4,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bessemer_domain::boot::BootRequest;
-use bessemer_domain::deployment::{Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource};
-use bessemer_domain::node::observation::Observation;
+use bessemer_domain::deployment::{Deployment, ImageDownloadSource};
 use bessemer_domain::order::queries::readiness;
 use bessemer_domain::plan::StepResult;
 use bessemer_domain::{Reason, disk};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::write_image_task::Source;
-use bessemer_proto::v1::{
-    DescribeSourceRequest, PackSource, PrepareProgress, Progress, RawSource, RelayOrder,
-    WriteImageTask,
-};
+use bessemer_proto::v1::{PackSource, PrepareProgress, Progress, RelayOrder, WriteImageTask};
 use bessemer_wire::deployment::{
-    image_spec_from_proto, image_spec_to_proto, partitions_to_proto, resolved_image_from_proto,
-    write_report_from_proto,
+    partitions_to_proto, resolved_image_from_proto, write_report_from_proto,
 };
 use bessemer_wire::machine::image_boot_from_proto;
 use tokio::sync::watch;
@@ -28,9 +23,9 @@ use super::relay::{self, Relay};
 use super::{first_boot, python_agent};
 use crate::images::PrepareError;
 use crate::steps::agent::{agent_task, boot_agent, standby};
-use crate::steps::boot::image_request::{image_of, prepare_request, source_access};
+use crate::steps::boot::image_request::{image_of, prepare_request, raw_source};
 use crate::steps::boot::{boot_check, boot_mode};
-use crate::steps::common::context::{Context, deployment_of, node_of, observe, read};
+use crate::steps::common::context::{Context, deployment_of, node_of, read};
 use crate::steps::common::job::{AttemptError, Failure, Job};
 use crate::steps::config_drive;
 use crate::steps::disk::survey;
@@ -286,49 +281,5 @@ async fn pack_source(
         raw_size_bytes: found.raw_size_bytes,
         raw_hash_algo: found.raw_hash_algo,
         raw_hash_value: found.raw_hash_value,
-    })
-}
-
-/// The URL and digest of an image that the agent downloads itself. A cache reads the checksum file
-/// and signs the temporary URL, where those are needed.
-pub(crate) async fn raw_source(
-    context: &Context,
-    job: &Job,
-    spec: &DeploymentSpec,
-) -> Result<RawSource, Failure> {
-    let image = image_of(spec)?;
-    let recorded = context.cluster.replica.look(|state| state.source_checksum(job.node).cloned());
-
-    let temporary_url = spec.image_download_source == ImageDownloadSource::Swift;
-    let mut given = image_spec_to_proto(image);
-    let mut url = image.source.clone();
-    if temporary_url || !matches!(image.checksum, Some(ImageChecksum::Digest { .. })) {
-        let request = DescribeSourceRequest {
-            image: Some(given),
-            read_checksum_file: true,
-            temporary_url,
-            access: source_access(context, &*node_of(context, job)?),
-            ..Default::default()
-        };
-        let described = job.retry(async || context.images.describe_source(&request).await).await?;
-        given = described.image.unwrap_or_default();
-        if let Some(checksum) =
-            image_spec_from_proto(&given).ok().and_then(|it| it.checksum).filter(|_| !temporary_url)
-        {
-            if recorded.is_some_and(|recorded| recorded != checksum) {
-                let message = format!("the checksum file now lists other content for {url}");
-                return Err(Failure::new(Reason::ImageChanged, message));
-            }
-            observe(context, job, Observation::SourceChecksum(checksum)).await?;
-        }
-        if temporary_url {
-            url = described.temporary_url;
-        }
-    }
-    Ok(RawSource {
-        url,
-        hash_algo: given.os_hash_algo,
-        hash_value: given.os_hash_value,
-        disk_format: given.disk_format,
     })
 }

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use super::directory::Directory;
 use crate::http::origin;
 use crate::steps::boot::image_request::prepare_request;
+use crate::steps::boot::image_request::raw_source;
 use crate::steps::common::context::{Context, values_of};
 use crate::steps::common::job::{Failure, Job};
-use crate::steps::deployment::image::raw_source;
 
 /// The free memory that a download needs beyond the image.
 const SPARE_MIB: u64 = 10;
