@@ -7,8 +7,10 @@ import time
 
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
+from testbed.cluster import Cluster
 
 from fleet import LIMIT_SECONDS, MBR, Fleet, SlowImage
+from test_capacity import capacity
 from test_triage import triage
 from test_workflows import deploy_a_selection, enroll_and_delete
 
@@ -242,6 +244,11 @@ def main():
             speed(Browser(playwright, fleet.url), arguments.nodes)
         finally:
             fleet.close()
+    # Roles need TLS, which `bessemer dev` lacks. Playwright must stop first, because the cluster kills all children.
+    with Cluster() as cluster, sync_playwright() as playwright:
+        cluster.start_all()
+        capacity(Browser(playwright, cluster.url("api/dashboard")), cluster)
+        print("capacity: fine")
 
 
 if __name__ == "__main__":

@@ -64,17 +64,25 @@ class Fleet:
             list(pool.map(lambda it: self.bessemer(
                 "node", "create", "--name", it[1], "--driver", "fake", "--driver-info", f"disk_bytes={64 << 20}",
                 "--resource-class", CLASSES[it[0] * len(CLASSES) // len(names)], "--property", "memory_mb=262144",
+                "--extra", f"rack={it[1].partition('-')[0]}",
                 "--port", "02:be:55:%02x:%02x:%02x" % (it[0] >> 16, it[0] >> 8 & 255, it[0] & 255)), enumerate(names)))
         count = len(names)
         managed, provided, deployed = names[:count * 19 // 20], names[:count * 17 // 20], names[:count * 13 // 20]
         self.each(managed, "manage", "--wait")
         self.each(provided, "provide", "--wait")
+        for tenant, first, last in [("physics", 1, 3), ("biology", 4, 5), ("climate", 6, 6)]:
+            selector = f"extra.rack in ({','.join(f'r{rack:02}' for rack in range(first, last + 1))})"
+            group = ["--name", tenant, "--count", str((last - first + 1) * in_rack), "--select", selector]
+            self.bessemer("allocation", "create", "--owner", tenant, *group)
         self.each(deployed, "deploy", "--image", str(self.image), "--wait")
         damaged = pathlib.Path(self.directory.name) / "damaged.raw"
         damaged.write_bytes(self.image.read_bytes())
         self.each(provided[-6:-3], "deploy", "--image", str(damaged), "--checksum", "0" * 64, "--wait", check=False)
         for node in deployed[40:42] + provided[-9:-7]:
             self.bessemer("node", "maintenance", "on", node, "--reason", "fan replaced")
+        self.each(provided[len(deployed):][:6], "set", "--lessee", "climate")
+        self.bessemer("node", "alert", deployed[4], "--source", "dcgm", "Xid 79: GPU 3 has fallen off the bus")
+        self.bessemer("node", "alert", provided[-1], "--source", "smart", "nvme1 has no spare blocks left")
         return names, provided[-30:-10]
 
 

@@ -79,8 +79,8 @@ def find(browser, page):
     expect(page.locator("#cells h3")).to_have_text([f"r{rack} · 30" for rack in range(10)])
     expect(page.locator(ROWS)).to_have_count(21)
     browser.review(page, "triage-attention")
-    # Below ten groups and three causes.
-    assert page.locator("#list").bounding_box()["y"] < page.viewport_size["height"] / 2
+    # Below ten groups, three causes and the counts of ten racks.
+    assert page.locator("#list").bounding_box()["y"] < page.viewport_size["height"] * 0.65
 
     page.locator("[data-state='']").click()
     for text, count in [("IMAGE_SOURCE_REFUSED", 9), ("fan", 2), ("physics", 30), ("training", 4)]:
