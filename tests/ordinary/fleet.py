@@ -14,10 +14,10 @@ IMAGES = {f"/{name}.raw": image(build) for name, build in BUILDS.items()}
 CHECKSUMS = {path: hashlib.sha256(data).hexdigest() for path, data in IMAGES.items()}
 
 
-class Fleet(JobCluster):
+class RamdiskCluster(JobCluster):
+    """Its conductors serve a deploy ISO for virtual media."""
+
     def launch(self) -> None:
-        self.numbers = count(1)
-        self.origin = serve(self, _respond)
         ramdisk = self.dir / "ramdisk"
         ramdisk.mkdir()
         for name in "vmlinuz", "initramfs.zst", "cmdline":
@@ -33,6 +33,13 @@ class Fleet(JobCluster):
             ramdisk = str(self.dir / "ramdisk")
             config["http"] = {"listen": self.address(f"{service}/http"), "ramdisk_dir": ramdisk, "insecure": True}
         return config
+
+
+class Fleet(RamdiskCluster):
+    def launch(self) -> None:
+        self.numbers = count(1)
+        self.origin = serve(self, _respond)
+        super().launch()
 
     def source(self, name: str) -> tuple[str, str]:
         """Returns an image's URL and checksum. The server has only `old` and `new`."""

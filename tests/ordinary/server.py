@@ -16,6 +16,7 @@ from model.python_agent import PythonAgent
 from testbed import web
 from testbed.checks import check
 from testbed.cluster import Cluster
+from testbed.processes import Command
 from testbed.redfish import ROOT, Bmc, Json, Reply, System, link
 
 from .rounds import Points
@@ -46,7 +47,10 @@ class Server(System):
         self.boot_error: Exception | None = None
         self.install_board()
         owner.callback(self.power_off)
-        self.bmc = StorageBmc(owner, self, has_managers=True)
+        self.bmc = self._serve_bmc(owner)
+
+    def _serve_bmc(self, owner: ExitStack) -> "StorageBmc":
+        return StorageBmc(owner, self, has_managers=True)
 
     def install_board(self) -> None:
         self.uuid, self.serial = str(uuid.uuid4()), f"CZ{self._number:04}B{next(self._parts)}"
@@ -120,7 +124,10 @@ class Server(System):
         for name, disk in disks.items():
             disk.attach(state / name)
             options.append(f"--disk={state / name}")
-        self.agent = AgentProcess(cluster.spawn(self.name, [cluster.programs / "bessemer-agent", *options]))
+        self.agent = AgentProcess(cluster.spawn(self.name, self._agent_command(options)))
+
+    def _agent_command(self, options: list[str]) -> Command:
+        return [self._cluster.programs / "bessemer-agent", *options]
 
 
 class StorageBmc(Bmc[Server]):

@@ -72,6 +72,10 @@ class User:
         with self._step(command):
             return "".join(self._run(*command.split(), *words))
 
+    def ask(self, command: str, *words: object) -> Any:
+        """Returns the JSON output of a command that only reads. That is no step."""
+        return json.loads(self._run(*command.split(), *words, "-o", "json")[0])
+
     def order(self, verb: str, *words: object) -> str:
         return self.cli(f"node {verb}", *words, "--wait")
 
@@ -85,7 +89,7 @@ class User:
         self.cli("port set", node.mac, f"--switchport=access/native_vlan={vlan}")
 
     def warnings(self, node: Machine) -> str:
-        return str(json.loads(self._run("node", "show", node, "-o", "json")[0])["status"].get("warnings", []))
+        return str(self.ask("node show", node)["status"].get("warnings", []))
 
     # The REST API.
 
