@@ -13,6 +13,15 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 /// Messages that are newer than version 0.1.0. The older ones can be written as struct literals.
 const NON_EXHAUSTIVE: &[&str] = &[
     "BmcOperation",
+    "Alert",
+    "RolloutTurn",
+    "SetNodeAlertRequest",
+    "CountNodesRequest",
+    "CountNodesResponse",
+    "NodeCount",
+    "AddressRange",
+    "ReplaceAllocationRequest",
+    "ReplaceAllocationResponse",
     "TaskSpan",
     "BmcSystem",
     "HandOverNodesRequest",

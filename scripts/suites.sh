@@ -24,7 +24,7 @@ suite reference default programs "the reference pages are current" "scripts/gene
 suite rust-gate gate nothing "Rust tests on real clusters, and slower unit tests" "scripts/rust-tests gate"
 suite compat gate programs "data and interfaces of the releases" "scripts/python-tests tests/compat"
 suite behaviour gate programs "the examples, exit codes and deployments of the releases" tests/compat/behaviour/run
-suite ordinary gate programs "a fleet's repairs, RAID and retirement, and a shared site's leases" "scripts/python-tests tests/ordinary -n 1"
+suite ordinary gate programs "a fleet's repairs, RAID and retirement, a shared site's leases, and a GPU cloud's alerts and groups" "scripts/python-tests tests/ordinary -n 1"
 suite disturbed-sample gate programs "some of those jobs, with restarts and takeovers between their steps" "scripts/python-tests tests/ordinary -n 2 --dist=loadfile --disturbed --sample --seed=1"
 suite rustfmt gate nothing "formatting" "cargo fmt --all --check"
 suite lint gate nothing "ruff, mypy, shellcheck, cargo-deny and cargo-machete" scripts/lint
@@ -67,6 +67,7 @@ suite model-long full-5 programs "orders in a changing world: 30 minutes of new 
 
 # Deploy interfaces and images.
 suite rust-peers full-6 nothing "Rust tests with Ironic's client and agent, Ansible, podman and other peers" "scripts/rust-tests peers"
+suite cloud-init full-6 programs "Debian's cloud-init applies the host name and the address of a group's member" tests/ordinary/run-cloud-init
 suite fuzz full-6 nothing "the parsers of untrusted bytes, a minute each" scripts/fuzz
 
 # BMCs. Needs $BESSEMER_BMC_TREES.
@@ -134,6 +135,7 @@ suite ephemeral part programs "virtual machine: a system in memory" "tests/e2e-v
 suite bootc part programs "virtual machine: a bootable container" "tests/e2e-vm/run bootc"
 suite old-raid part programs "virtual machine: a tenant's software RAID" "tests/used-servers/run foreign-arrays"
 suite windows part programs "virtual machines: the partition layouts of Windows" "tests/e2e-vm/run windows"
+suite parts part programs "virtual machine: a lost network card" "tests/e2e-vm/run parts"
 suite site part programs "hosts with systemd: growth, loss, upgrade and restore of a site" tests/site/run
 
 list_suites() {

@@ -65,6 +65,7 @@ macro_rules! with_orders {
     ($callback:ident) => {
         $callback! {
             Adopt adopt_node,
+            Manage manage_node,
             Deploy deploy_node,
             ProvideAndDeploy provide_and_deploy_node,
             Rebuild rebuild_node,

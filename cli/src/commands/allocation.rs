@@ -3,17 +3,18 @@
 use bessemer_client::{Error, PAGE_SIZE, pages};
 use bessemer_domain::ErrorCode;
 use bessemer_domain::selector::{NodeKey, Selector};
+use bessemer_proto::message;
 use bessemer_proto::v1::{
-    AllocateNodesRequest, Allocation, AllocationGroup, AllocationSpec, AllocationStatus,
-    CreateAllocationRequest, DeleteAllocationRequest, GetAllocationRequest, ListAllocationsRequest,
-    RenewAllocationsRequest,
+    AddressRange, AllocateNodesRequest, Allocation, AllocationGroup, AllocationSpec,
+    AllocationStatus, CreateAllocationRequest, DeleteAllocationRequest, GetAllocationRequest,
+    ListAllocationsRequest, RenewAllocationsRequest, ReplaceAllocationRequest,
 };
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 
 use crate::arguments::{ArgumentError, KeyValue, Mutation, duration, object};
 use crate::failure::Failure;
-use crate::output::{Column, View, quantity};
+use crate::output::{Column, View, escaped, quantity};
 use crate::session::Session;
 
 const ALLOCATIONS: View<Allocation> = View {
@@ -21,7 +22,8 @@ const ALLOCATIONS: View<Allocation> = View {
         Column { title: "NAME", wide: false, cell: |it, _| name(it) },
         Column { title: "RESOURCE CLASS", wide: false, cell: |it, _| spec(it).resource_class },
         Column { title: "STATE", wide: false, cell: |it, _| status(it).state },
-        Column { title: "NODE", wide: false, cell: |it, _| status(it).node_id },
+        Column { title: "NODE", wide: false, cell: |it, _| node(it) },
+        Column { title: "ADDRESS", wide: true, cell: |it, _| status(it).address },
         Column { title: "OWNER", wide: true, cell: |it, _| spec(it).owner },
         Column { title: "ID", wide: true, cell: |it, _| id(it) },
         Column {
@@ -41,7 +43,8 @@ const ALLOCATIONS: View<Allocation> = View {
             ("Name", name(it)),
             ("ID", id(it)),
             ("State", status(it).state),
-            ("Node", status(it).node_id),
+            ("Node", node(it)),
+            ("Address", status(it).address),
             ("Error", status(it).last_error),
             ("Resource class", spec(it).resource_class),
             ("Traits", spec(it).traits.join(", ")),
@@ -66,6 +69,11 @@ fn status(allocation: &Allocation) -> AllocationStatus {
 
 fn group(allocation: &Allocation) -> AllocationGroup {
     status(allocation).group.unwrap_or_default()
+}
+
+fn node(allocation: &Allocation) -> String {
+    let AllocationStatus { node_name, node_id, .. } = status(allocation);
+    if node_name.is_empty() { node_id } else { node_name }
 }
 
 fn expiry(allocation: &Allocation) -> String {
@@ -94,6 +102,8 @@ fn label(allocation: &Allocation) -> String {
 pub(crate) enum AllocationCommand {
     /// Allocate a matching node, or a group of nodes: all of them, or none.
     Create(Box<Create>),
+    /// Move an allocation to a spare node, and raise a critical alert on the one that it had
+    Replace(Replace),
     /// Postpone the expiry of allocations.
     Renew(Renew),
     /// List allocations
@@ -108,7 +118,7 @@ pub(crate) enum AllocationCommand {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
     /// The resource class that the node must have
-    #[arg(long, required_unless_present_any = ["node", "select"], default_value = "", hide_default_value = true)]
+    #[arg(long, required_unless_present_any = ["node", "select", "add_to"], default_value = "", hide_default_value = true)]
     resource_class: String,
     /// Allocation name; must be unique. A node of the same name is preferred.
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -119,7 +129,7 @@ pub(crate) struct Create {
     /// Name or id of a candidate node; repeatable. If given, only candidates are considered.
     #[arg(long = "candidate-node", value_name = "NODE")]
     candidate_nodes: Vec<String>,
-    /// Project that owns the allocation.
+    /// The project that gets the nodes. Those of the site are leased to it until the allocation ends
     #[arg(long, default_value = "", hide_default_value = true)]
     owner: String,
     /// Custom metadata; repeatable.
@@ -156,6 +166,34 @@ struct Group {
     /// Free each node after this time, such as `10m`, unless it is deployed or renewed.
     #[arg(long, value_name = "DURATION", value_parser = ttl_seconds)]
     ttl: Option<u32>,
+    /// Add --count members to this group, under the conditions that it was created with
+    #[arg(long = "group", value_name = "GROUP", value_parser = NonEmptyStringValueParser::new(),
+        conflicts_with_all = ["name", "resource_class", "traits", "candidate_nodes", "owner", "extra", "select", "same", "spread", "addresses"])]
+    add_to: Option<String>,
+    /// Give each member the lowest free address of a range, such as `10.1.0.10-99/24`
+    #[arg(long, value_name = "FIRST-LAST/PREFIX")]
+    addresses: Option<String>,
+    /// The default route of the members
+    #[arg(long, value_name = "ADDRESS", requires = "addresses")]
+    gateway: Option<String>,
+    /// Their DNS servers
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', requires = "addresses")]
+    dns: Vec<String>,
+    /// Put the address on a port of this physical network
+    #[arg(long, value_name = "NAME", requires = "addresses")]
+    physical_network: Option<String>,
+}
+
+/// `allocation replace`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Replace {
+    /// Name or id
+    allocation: String,
+    /// The message of the old node's alert
+    #[arg(long, default_value = "", hide_default_value = true)]
+    reason: String,
+    #[command(flatten)]
+    mutation: Mutation,
 }
 
 /// `allocation renew`.
@@ -218,6 +256,13 @@ impl AllocationCommand {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(session).await,
+            Self::Replace(Replace { allocation, reason, mutation }) => {
+                let command_id = mutation.command_id();
+                let request = message!(ReplaceAllocationRequest { command_id, allocation, reason });
+                let replaced = session.client.replace_allocation(request).await?;
+                replaced.warnings.iter().for_each(|it| eprintln!("warning: {}", escaped(it)));
+                session.format.show(&replaced.allocation.unwrap_or_default(), &ALLOCATIONS)
+            }
             Self::Renew(renew) => renew.run(session).await,
             Self::List(list) => list.run(session).await,
             Self::Show(Show { allocation }) => {
@@ -278,8 +323,17 @@ impl Group {
             spread: self.spread.map(|it| it.to_string()).unwrap_or_default(),
             max_per_value: self.max_per_value,
             ttl_seconds: self.ttl,
+            group: self.add_to.unwrap_or_default(),
+            addresses: self.addresses.map(|range| {
+                message!(AddressRange {
+                    range,
+                    gateway: self.gateway.unwrap_or_default(),
+                    dns_servers: self.dns,
+                    physical_network: self.physical_network.unwrap_or_default(),
+                })
+            }),
         };
-        let is_named = !request.name.is_empty();
+        let is_named = !request.name.is_empty() || !request.group.is_empty();
         let created = session.client.allocate_nodes(request).await?;
         if let ([only], None) = (&created.allocations[..], self.count) {
             return session.format.show(only, &ALLOCATIONS);
@@ -302,7 +356,7 @@ impl Renew {
         };
         let renewed = session.client.renew_allocations(request).await.map_err(not_renewed)?;
         let count = renewed.allocations.len();
-        let size = renewed.allocations.first().map_or(0, |it| group(it).size as usize);
+        let size = renewed.allocations.last().map_or(0, |it| group(it).size as usize);
         if is_group && count < size {
             eprintln!("note: {count} of the group's {size} allocations remain");
         }

@@ -44,7 +44,16 @@ fn spec(rule: &InspectionRule) -> InspectionRuleSpec {
 }
 
 fn conditions(rule: &InspectionRule) -> Vec<String> {
-    spec(rule).conditions.iter().map(|it| words(&json(it), ["field", "op"])).collect()
+    let line = |condition: &InspectionCondition| {
+        let mut shown = json(condition);
+        if condition.multiple == "count" {
+            let filter = shown.get("filter").filter(|it| !it.is_null()).map(|it| format!(" {it}"));
+            shown["field"] =
+                format!("count({}{})", condition.field, filter.unwrap_or_default()).into();
+        }
+        words(&shown, ["field", "op"])
+    };
+    spec(rule).conditions.iter().map(line).collect()
 }
 
 fn actions(rule: &InspectionRule) -> Vec<String> {
@@ -99,7 +108,7 @@ pub(crate) enum InspectionRuleCommand {
 pub(crate) struct Fields {
     /// Rule name, with the same syntax as a node name.
     name: String,
-    /// A list of {field, op, value, multiple} as JSON or YAML, or a file with it; all must hold
+    /// A list of {field, op, value, multiple, filter} as JSON or YAML, or a file with it; all must hold
     #[arg(long, value_name = "FILE|JSON")]
     conditions: Option<Conditions>,
     /// A list of {op, field, value} as JSON or YAML, or a file with it
@@ -129,15 +138,17 @@ struct Given {
     value: Option<Value>,
     #[serde(default)]
     multiple: String,
+    filter: Option<bessemer_domain::model::JsonMap>,
 }
 
 impl FromStr for Conditions {
     type Err = ArgumentError;
 
     fn from_str(text: &str) -> Result<Self, ArgumentError> {
-        let condition = |Given { op, field, value, multiple }| {
+        let condition = |Given { op, field, value, multiple, filter }| {
             let value = value.as_ref().map(to_proto);
-            InspectionCondition { field, op, value, multiple }
+            let filter = filter.as_ref().map(bessemer_wire::json::to_proto);
+            InspectionCondition { field, op, value, multiple, filter }
         };
         Ok(Self(
             list(text, "conditions with `field` and `op`")?.into_iter().map(condition).collect(),
@@ -149,10 +160,13 @@ impl FromStr for Actions {
     type Err = ArgumentError;
 
     fn from_str(text: &str) -> Result<Self, ArgumentError> {
-        let action = |Given { op, field, value, multiple }| match multiple.as_str() {
-            "" => Ok(InspectionAction { op, field, value: value.as_ref().map(to_proto) }),
-            _ => Err(ArgumentError::MultipleInAction),
-        };
+        let action =
+            |Given { op, field, value, multiple, filter }| match (multiple.as_str(), filter) {
+                ("", None) => {
+                    Ok(InspectionAction { op, field, value: value.as_ref().map(to_proto) })
+                }
+                _ => Err(ArgumentError::MultipleInAction),
+            };
         list(text, "actions with `op`")?.into_iter().map(action).collect::<Result<_, _>>().map(Self)
     }
 }

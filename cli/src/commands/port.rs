@@ -22,7 +22,10 @@ const PORTS: View<Port> = View {
         Column {
             title: "NODE",
             wide: false,
-            cell: |port, _| spec(port).map(|spec| spec.node_id.clone()).unwrap_or_default(),
+            cell: |port, _| match (port.node_name.as_str(), spec(port)) {
+                ("", Some(spec)) => spec.node_id.clone(),
+                (name, _) => name.to_owned(),
+            },
         },
         Column { title: "PXE", wide: false, cell: |port, _| pxe(port) },
         Column { title: "ID", wide: true, cell: |port, _| id(port) },

@@ -203,7 +203,7 @@ mod tests {
         for (name, need) in RPCS {
             let Need::One { roles, .. } = need else { continue };
             let (_, method) = name.split_once('/').unwrap();
-            let looks = ["Get", "List", "Select", "Validate", "Wait", "Watch"]
+            let looks = ["Count", "Get", "List", "Select", "Validate", "Wait", "Watch"]
                 .iter()
                 .any(|verb| method.starts_with(verb));
             if roles.contains(&Reader) {

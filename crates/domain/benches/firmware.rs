@@ -94,6 +94,7 @@ fn fleet(conductor: &ConductorId, incarnation: Incarnation) -> Result<Cluster> {
         conductor_group: String::new(),
         hardware_types: ["fake".to_owned()].into_iter().collect(),
         address: "http://conductor".to_owned(),
+        settings: Default::default(),
     });
     cluster.apply(CommandBody::RegisterConductor { conductor: conductor.clone(), registration })?;
     for number in 0..NODES {

@@ -33,6 +33,7 @@ pub mod conductor;
 pub mod deployment;
 pub mod disk;
 pub mod firmware;
+pub mod fitness;
 pub mod identity;
 pub mod inspection;
 pub mod machine;

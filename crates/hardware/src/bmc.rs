@@ -7,8 +7,8 @@ use futures::future::BoxFuture;
 
 use crate::{
     BootMode, Disk, Firmware, FirmwareChange, FirmwareFile, HardwareError, HealthReport, Inventory,
-    PendingSettings, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Traces, Update,
-    UpdateRules, Upkeep, Volume, WantedVolume, Written,
+    Module, PendingSettings, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Traces,
+    Update, UpdateRules, Upkeep, Volume, WantedVolume, Written,
 };
 
 /// The device for a machine's next boot.
@@ -234,6 +234,16 @@ pub trait Bmc: Debug + Send + Sync {
     /// The sensors and the event log. Read-only.
     fn health(&self) -> Outcome<'_, HealthReport> {
         Box::pin(std::future::ready(Ok(HealthReport::default())))
+    }
+
+    /// [`Self::health`], which may leave out the sensors and the log of a healthy machine.
+    fn brief_health(&self) -> Outcome<'_, HealthReport> {
+        self.health()
+    }
+
+    /// The processors, GPUs and memory modules, with their serial numbers. Read-only.
+    fn modules(&self) -> Outcome<'_, Vec<Module>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
     /// The rules for the order and the activation of firmware images. Read-only.

@@ -63,3 +63,15 @@ pub struct Interface {
     /// The speed of the link.
     pub speed_mbps: u32,
 }
+
+/// A part that can be replaced.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Module {
+    /// `cpu`, `gpu`, `memory` or `other`.
+    pub kind: &'static str,
+    /// The BMC's name of its place.
+    pub slot: String,
+    /// The model, or the part number.
+    pub model: String,
+    pub serial: String,
+}

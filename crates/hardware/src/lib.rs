@@ -34,7 +34,7 @@ pub use console::SerialConsole;
 pub use error::{HardwareError, Reaction};
 pub use firmware::{Firmware, FirmwareChange, PendingSettings, StagedTask, Subscriptions, Upkeep};
 pub use health::{Health, HealthReport, LogEntry, Sensor};
-pub use inventory::{Disk, Interface, Inventory, Summary};
+pub use inventory::{Disk, Interface, Inventory, Module, Summary};
 pub use raid::{Condition, StorageListing, Volume, WantedVolume};
 pub use scope::{Exchange, Scope};
 pub use system::{BootMode, BootModes, BootPhase, BootStatus, SystemInfo};

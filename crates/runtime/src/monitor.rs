@@ -140,3 +140,9 @@ async fn ready(State(monitor): State<Arc<Monitor>>) -> Response {
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
 }
+
+/// A user's text as the value of a label, which the encoder does not escape.
+#[must_use]
+pub fn label(text: &str) -> String {
+    text.replace(|letter: char| letter.is_control() || ['"', '\\'].contains(&letter), "_")
+}

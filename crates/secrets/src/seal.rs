@@ -514,7 +514,7 @@ pub(crate) mod tests {
             });
             let limits = json!({"canary": 1, "max_in_flight": 1, "max_failed_percent": 0});
             let spec = json!({"work": {"deploy": {"spec": deployment}}, "limits": limits, "skips_allocated": false});
-            let data = json!({"rollout": Uuid::nil(), "spec": spec, "nodes": []});
+            let data = json!({"rollout": Uuid::nil(), "spec": spec, "nodes": [], "options": {}});
             serde_json::from_value(json!({"type": "create_rollout", "data": data})).unwrap()
         };
         let args = json!({"license_key": "hunter2", "version": "7"});

@@ -1,6 +1,8 @@
 //! Allocations.
 
-use bessemer_domain::allocation::{Allocation, AllocationOutcome, AllocationSpec, GroupRequest};
+use bessemer_domain::allocation::{
+    AddressRange, Allocation, AllocationOutcome, AllocationSpec, GroupRequest, Membership,
+};
 use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::selector::NodeKey;
@@ -54,7 +56,15 @@ pub fn with_details(state: &State, allocation: &Allocation) -> v1::Allocation {
         selector: it.selector.clone(),
         same: it.same.clone(),
         spread: it.spread.clone(),
+        addresses: it.addresses.as_ref().map(range_to_proto),
     });
+    if let Some(Membership { addresses: Some(range), address: Some(address), .. }) =
+        &allocation.membership
+    {
+        status.address = format!("{address}/{}", range.prefix);
+    }
+    let name = allocation.outcome.node().and_then(|id| state.node(id)?.name.as_ref());
+    status.node_name = name.map(ToString::to_string).unwrap_or_default();
     if let Some(expiry) = state.expiry(allocation.id) {
         status.expires_at = Some(time::to_proto(expiry.at));
         status.ttl_seconds = expiry.ttl_seconds;
@@ -90,7 +100,45 @@ pub fn group_from_proto(
     group.placement.spread = key("spread", &request.spread)?;
     group.placement.max_per_value = request.max_per_value;
     group.ttl_seconds = request.ttl_seconds;
+    let addresses = request.addresses.as_ref().map(range_from_proto).transpose();
+    group.addresses = addresses.map_err(|invalid| invalid.under("addresses"))?;
     Ok(group)
+}
+
+/// The number of members that a request adds to its `group`.
+///
+/// # Errors
+/// [`Invalid`] if it has requirements of its own.
+pub fn growth_from_proto(request: &v1::AllocateNodesRequest) -> Result<usize, Invalid> {
+    let mut rest = request.clone();
+    rest.spec.take_if(|spec| *spec == v1::AllocationSpec::default());
+    (rest.command_id, rest.group, rest.count, rest.ttl_seconds) = Default::default();
+    if rest != v1::AllocateNodesRequest::default() {
+        let reason = "has its requirements already; give only `count` and `ttl_seconds` with it";
+        return Err(Invalid::new("group", &request.group, reason));
+    }
+    let count = request.count.unwrap_or(1) as usize;
+    GroupRequest::check_count(count).map(|()| count)
+}
+
+fn range_from_proto(given: &v1::AddressRange) -> Result<AddressRange, Invalid> {
+    let short = |field: &str, text: &str| bounded(field, text, SHORT_CHARACTERS_MAX);
+    let network = short("physical_network", &given.physical_network)?;
+    AddressRange::try_new(
+        &short("range", &given.range)?,
+        &given.gateway,
+        &given.dns_servers,
+        network,
+    )
+}
+
+fn range_to_proto(range: &AddressRange) -> v1::AddressRange {
+    bessemer_proto::message!(v1::AddressRange {
+        range: range.to_string(),
+        gateway: range.gateway.map(|address| address.to_string()).unwrap_or_default(),
+        dns_servers: range.dns_servers.iter().map(ToString::to_string).collect(),
+        physical_network: range.physical_network.clone(),
+    })
 }
 
 /// Validates an allocation request. `candidate_nodes` are its resolved candidates.

@@ -56,7 +56,10 @@ fn condition_to_proto(condition: &Condition) -> v1::InspectionCondition {
         multiple: match condition.multiple {
             Multiple::Any => "any".to_owned(),
             Multiple::All => "all".to_owned(),
+            Multiple::Count => "count".to_owned(),
         },
+        filter: (!condition.filter.is_empty())
+            .then(|| crate::json::stored_to_proto(&condition.filter)),
     }
 }
 
@@ -117,8 +120,10 @@ fn condition_from_proto(given: &v1::InspectionCondition) -> Result<Condition, In
         multiple: match given.multiple.as_str() {
             "" | "any" => Multiple::Any,
             "all" => Multiple::All,
-            other => return Err(Invalid::new("multiple", other, "is neither `any` nor `all`")),
+            "count" => Multiple::Count,
+            other => return Err(Invalid::new("multiple", other, "is not `any`, `all` or `count`")),
         },
+        filter: crate::json::from_proto("filter", given.filter.as_ref())?,
     })
 }
 

@@ -1,8 +1,8 @@
 //! Hardware inventories.
 
 use bessemer_domain::inspection::{
-    Disk, InterfaceDetails, Inventory, InventoryDetails, Neighbour, NetworkInterface, NumaNode,
-    PciDevice,
+    Disk, InterfaceDetails, Inventory, InventoryDetails, Module, Neighbour, NetworkInterface,
+    NumaNode, PciDevice,
 };
 use bessemer_proto::v1;
 
@@ -62,6 +62,7 @@ fn optional<A, B>(value: Option<A>, convert: fn(A) -> B) -> Option<B> {
 }
 
 same_fields!(PciDevice, pci_to_proto, pci_from_proto: address, vendor, product, class, kind, numa_node;);
+same_fields!(Module, module_to_proto, module_from_proto: kind, slot, model, serial;);
 same_fields!(NumaNode, numa_to_proto, numa_from_proto: id, cpus, memory_bytes;);
 same_fields!(Neighbour, neighbour_to_proto, neighbour_from_proto: chassis_id, port_id, system_name, port_description, vlan;);
 same_fields!(InterfaceDetails, model_to_proto, model_from_proto: name, vendor, product, speed_mbps, driver, pci_address;
@@ -70,7 +71,8 @@ same_fields!(InventoryDetails, details_to_proto, details_from_proto:
     hostname, bios_vendor, bios_version, bios_date, cpu_flags, cpu_mhz, is_from_bmc;
     interfaces by model_to_proto, model_from_proto as each,
     pci_devices by pci_to_proto, pci_from_proto as each,
-    numa_nodes by numa_to_proto, numa_from_proto as each);
+    numa_nodes by numa_to_proto, numa_from_proto as each,
+    modules by module_to_proto, module_from_proto as each);
 
 /// A disk as a message.
 #[must_use]

@@ -16,6 +16,7 @@ pub mod erasure;
 pub mod event;
 pub mod filter;
 pub mod firmware;
+pub mod fitness;
 pub mod format_version;
 pub mod inspection_rule;
 pub mod installation;

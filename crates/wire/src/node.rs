@@ -12,7 +12,7 @@ use bessemer_domain::{Invalid, Reason, State};
 use bessemer_proto::v1;
 
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, bounded};
-use crate::{deployment, inventory, json, mask, plan, time};
+use crate::{deployment, fitness, inventory, json, mask, plan, time};
 
 /// The node as a message, with secrets masked. `state` supplies its wait condition and conductor.
 /// Progress is soft state, and is left unset.
@@ -39,6 +39,9 @@ pub fn has_same_context(before: &State, after: &State, node: &Node) -> bool {
         && before.is_held(node.id) == after.is_held(node.id)
         && before.is_observe_only(&node.spec) == after.is_observe_only(&node.spec)
         && waiting_on(before, node) == waiting_on(after, node)
+        && before.availability(node) == after.availability(node)
+        && before.drift(node) == after.drift(node)
+        && fitness::turn_to_proto(before, node) == fitness::turn_to_proto(after, node)
 }
 
 fn spec_to_proto(spec: &NodeSpec, automatic_lessee: bool) -> v1::NodeSpec {
@@ -156,7 +159,14 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .and_then(|it| it.manifest_digest.clone())
             .unwrap_or_default(),
         has_unsealed_secrets: false,
-        health: node.machine.health.map_or("", |health| health.as_str()).to_owned(),
+        health: node.health().map_or("", |health| health.as_str()).to_owned(),
+        alerts: fitness::alerts_to_proto(node),
+        fitness_checked_at: state.fitness_checked_at(node.id).map(time::to_proto),
+        availability: state.availability(node).as_str().to_owned(),
+        withdrawn: state.is_withdrawn(node.id),
+        rollout: fitness::turn_to_proto(state, node),
+        drift: state.drift(node).map_or("", |drift| drift.as_str()).to_owned(),
+        allocation_name: node.allocation.map(|id| state.allocation_label(id)).unwrap_or_default(),
         vendor: model.vendor,
         product: model.product,
         architecture: architecture.to_owned(),

@@ -42,6 +42,7 @@ pub fn to_proto(port: &Port) -> v1::Port {
             available_for_dynamic_portgroup: spec.available_for_dynamic_portgroup,
         }),
         version: port.version,
+        node_name: String::new(),
     }
 }
 

@@ -104,6 +104,19 @@ pub fn bios(settings: &mut JsonMap) {
     }
 }
 
+/// The value of a node's key, such as `extra.rack`. The name of any key on its path can make it a
+/// secret.
+#[must_use]
+pub fn value_of_key(key: &str, text: &str) -> String {
+    let mut shown = serde_json::Value::from(text);
+    for name in key.split('.').filter(|_| !text.is_empty()) {
+        let mut named = serde_json::json!({ name: shown });
+        value(&mut named);
+        shown = named[name].take();
+    }
+    shown.as_str().unwrap_or_default().to_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -66,13 +66,20 @@ fn add_schedule(message: &mut v1::Rollout, schedule: &Schedule, dismissed: usize
     spec.runbooks = options.runbooks.iter().map(|it| it.name.to_string()).collect();
     spec.key_limits = options.key_limits.iter().map(limit).collect();
     spec.wait_for_release = options.waits_for_release;
+    spec.release_within_seconds = options.release_within_seconds.unwrap_or_default();
 }
 
 /// The limits and conditions on a turn's start, beyond `max_in_flight`, for display.
 #[must_use]
 pub fn conditions_in_words(spec: &v1::RolloutSpec) -> Vec<String> {
     let limit = |it: &v1::KeyLimit| format!("{} for each {}, failed ones included", it.max, it.key);
-    let release = spec.wait_for_release.then(|| "each only after its release".to_owned());
+    let release = spec.wait_for_release.then(|| match spec.release_within_seconds {
+        0 => "each only after its release".to_owned(),
+        seconds => {
+            let limit = crate::quantity::duration(std::time::Duration::from_secs(seconds.into()));
+            format!("each after its release, or after a wait of {limit}")
+        }
+    });
     spec.key_limits.iter().map(limit).chain(release).collect()
 }
 

@@ -224,6 +224,27 @@ pub fn describe(kind: &str, data: &Value) -> String {
             None => "image not staged".to_owned(),
         },
         "node.instance_booted" => "the deployed system reported in".to_owned(),
+        "node.alert_raised" => {
+            let alert = |key: &str| data["alert"][key].as_str().unwrap_or("?");
+            format!("{} alert from {}: {}", alert("severity"), text("source"), alert("message"))
+        }
+        "node.alert_cleared" => format!("the alert from {} is cleared", text("source")),
+        "node.parts_expected" if data["parts"].is_null() => {
+            "its parts will be counted anew".to_owned()
+        }
+        "node.parts_expected" => format!("expected {}", parts(&data["parts"])),
+        "node.fitness_checked" => {
+            let health = data["health"].as_str().unwrap_or("not reported");
+            match &data["parts"] {
+                Value::Null => format!("checked: health is {health}"),
+                found => format!("checked: health is {health}; found {}", parts(found)),
+            }
+        }
+        "node.withdrawn" => "withdrawn from the offer".to_owned(),
+        "node.lease_started" => format!("leased to project {}", text("project")),
+        "node.lease_ended" => format!("the lease of project {} ended", text("project")),
+        "node.idle_timeout_restarted" => "idle timeout restarted".to_owned(),
+        "allocation.moved" => format!("moved from node {} to node {}", text("from"), text("to")),
         "node.health_changed" => format!("health is {}", text("health")),
         "node.boot_token_issued" => "a boot token was issued for its virtual media".to_owned(),
         "node.lookup_conflict_recorded" => format!("an agent was refused: {}", text("message")),
@@ -257,6 +278,15 @@ pub fn describe(kind: &str, data: &Value) -> String {
             data => data.to_string(),
         }),
     }
+}
+
+/// The counts of a machine's main parts.
+fn parts(counts: &Value) -> String {
+    let number = |value: &Value| value.as_u64().unwrap_or_default();
+    let gpus: u64 =
+        counts["gpus"].as_object().into_iter().flatten().map(|(_, count)| number(count)).sum();
+    let memory = quantity::bytes(number(&counts["memory_bytes"]));
+    format!("processors: {}, memory: {memory}, GPUs: {gpus}", number(&counts["processors"]))
 }
 
 /// The number of disks with each fate.
@@ -475,6 +505,11 @@ mod tests {
                 "verify begins: 1 step",
             ),
             ("port.deleted", json!({}), "port removed"),
+            (
+                "node.fitness_checked",
+                json!({"health": "OK", "parts": {"processors": 8, "memory_bytes": 1 << 30, "gpus": {"10de:2330": 7}}}),
+                "checked: health is OK; found processors: 8, memory: 1.0 GiB, GPUs: 7",
+            ),
             (
                 "allocation.created",
                 json!({"outcome": {"state": "error", "data": "no node fits"}}),

@@ -24,8 +24,8 @@ use tower::Layer;
 
 use crate::background::host_metrics::HostMetrics;
 use crate::background::{
-    allocations, clocks, expiry, health, hosts, images, metrics, readings, retention, return_guard,
-    sealing, site,
+    allocations, clocks, expiry, health, hosts, images, metrics, readings, releases, retention,
+    return_guard, sealing, site,
 };
 use crate::config::Timing;
 use crate::grpc::{self, wrong_port};
@@ -366,6 +366,7 @@ async fn run(
     tasks.spawn(clocks::run(Arc::clone(&api)));
     tasks.spawn(return_guard::run(Arc::clone(&api)));
     tasks.spawn(allocations::run(Arc::clone(&api)));
+    tasks.spawn(releases::run(Arc::clone(&api)));
     tasks.spawn(readings::run(Arc::clone(&api)));
     tasks.spawn(sealing::run(Arc::clone(&api)));
     tasks.spawn(expiry::run(Arc::clone(&api)));

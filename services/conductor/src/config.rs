@@ -5,6 +5,7 @@ mod networks;
 
 pub use self::logs::LogsConfig;
 pub use self::networks::{NeutronConfig, SwitchServiceConfig};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use bessemer_domain::inspection::Hook;
 use bessemer_domain::process::admission::ConcurrencyLimits;
+use bessemer_domain::site::settings;
 use bessemer_hardware::ipmi::Ipmi;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -468,4 +470,18 @@ fn default_ansible_playbook() -> PathBuf {
 
 const fn default_replicas() -> usize {
     1
+}
+
+impl Config {
+    /// The site settings that this file has a value for.
+    pub(crate) fn site_settings(&self) -> BTreeMap<String, String> {
+        let values = [
+            (
+                settings::BOOT_SECONDS.name,
+                self.agent.boot_seconds.map(|seconds| seconds.to_string()),
+            ),
+            (settings::FAST_TRACK.name, self.fast_track.enabled.then(|| true.to_string())),
+        ];
+        values.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+    }
 }

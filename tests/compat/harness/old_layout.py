@@ -61,8 +61,8 @@ def split_rollout(spec: Json) -> Json | None:
 def drop_derived(value: Any) -> None:
     """Removes the fields that the conversion reads from an id or a text. Other tests cover them."""
     if isinstance(value, dict):
-        value.pop("manifest_digest", None)
-        value.pop("failed_condition", None)
+        for key in "manifest_digest", "failed_condition", "fitness", "alerts":
+            value.pop(key, None)
         for item in value.values():
             drop_derived(item)
 

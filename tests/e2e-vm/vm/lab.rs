@@ -117,6 +117,23 @@ impl Lab {
         Ok(())
     }
 
+    /// Gives a machine a device from its next start on. `xml` is libvirt's element for it.
+    pub(crate) fn add_device(&self, domain: &Domain, xml: &str) -> anyhow::Result<()> {
+        self.change_device("attach-device", domain, xml)
+    }
+
+    /// Undoes [`Self::add_device`].
+    pub(crate) fn remove_device(&self, domain: &Domain, xml: &str) -> anyhow::Result<()> {
+        self.change_device("detach-device", domain, xml)
+    }
+
+    fn change_device(&self, command: &str, domain: &Domain, xml: &str) -> anyhow::Result<()> {
+        let path = self.directory.join(format!("{}-device.xml", domain.name));
+        std::fs::write(&path, xml)?;
+        let path = path.display().to_string();
+        self.virsh(&[command, domain.name.as_str(), path.as_str(), "--config"]).map(drop)
+    }
+
     pub(crate) fn bmc_url(&self) -> String {
         format!("http://{}", self.bmcs_at)
     }

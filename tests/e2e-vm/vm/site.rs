@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use bessemer_proto::v1::NodeFilter;
 use bessemer_testkit::{Cluster, Network, Options, Process, digest_of_file, free_port};
 
 use crate::Arguments;
@@ -100,6 +101,16 @@ impl Site {
             conductor.restart()?;
         }
         self.cluster.ready(self.cluster.conductors.len()).await
+    }
+
+    /// The machines have all their parts, so any alert is a false one.
+    pub(crate) async fn has_no_alerts(&self) -> anyhow::Result<()> {
+        for node in self.cluster.client.all_nodes(&NodeFilter::default()).await? {
+            let name = node.metadata.unwrap_or_default().name;
+            let alerts = node.status.unwrap_or_default().alerts;
+            anyhow::ensure!(alerts.is_empty(), "{name} has the alerts {alerts:?}");
+        }
+        Ok(())
     }
 
     pub(crate) fn last_words(&self) -> String {

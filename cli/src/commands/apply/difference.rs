@@ -16,6 +16,8 @@ use crate::output::json;
 
 const PROTECTION: [&str; 2] = ["spec.protected", "spec.protected_reason"];
 
+const MANUAL_CLEAN: &str = "manual clean";
+
 /// A node that `apply` cannot bring to its manifest. The text follows its name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Conflict {
@@ -249,6 +251,9 @@ fn way(
             }
         }
     }
+    if off_offer(machine, node, pending).is_some() {
+        return Ok(Vec::new());
+    }
     let raid = raid::pending(machine, node).cloned().map(Step::Raid);
     let flash = (!pending.is_empty()).then(|| Step::Firmware(pending.clone()));
     let mut steps: Vec<_> = match state {
@@ -301,6 +306,33 @@ fn way(
     // A deployment leaves the machine powered on.
     steps.extend(machine.is_on.filter(|on| !on && image.is_some()).map(Step::Power));
     Ok(steps)
+}
+
+/// Why `apply` neither provides nor deploys a node without a system: that would end its repair. It
+/// does repeat RAID and firmware steps of its own that have failed.
+pub(super) fn off_offer(machine: &Machine, node: &Node, firmware: &FirmwareWork) -> Option<String> {
+    const PROVIDE: &str = "`bessemer node provide` offers it";
+    let (status, spec) = (node.status.as_ref()?, node.spec.as_ref()?);
+    let state = match status.target_provision_state.as_str() {
+        "" => status.provision_state.as_str(),
+        target => target,
+    };
+    let has_work = raid::pending(machine, node).is_some() || !firmware.is_empty();
+    let is_manual = status.plan.as_ref().is_some_and(|plan| plan.kind == MANUAL_CLEAN);
+    let is_own_failure = has_work && is_manual && !status.withdrawn;
+    let is_unfit = status.availability == "unfit";
+    Some(match state {
+        "clean failed" | "inspect failed" if !is_own_failure || is_unfit => {
+            format!("it is `{state}`; after its repair, `bessemer node manage` it, and {PROVIDE}")
+        }
+        "manageable" if spec.retired => "it is retired".to_owned(),
+        "manageable" if status.withdrawn => format!("it was withdrawn; {PROVIDE}"),
+        "manageable" | "available" if is_unfit && (machine.deployment.is_some() || has_work) => {
+            let alert = status.alerts.first()?;
+            format!("it has a critical alert from `{}`; `bessemer node show` has it", alert.source)
+        }
+        _ => return None,
+    })
 }
 
 /// The steps for a machine that has its system. A rebuild leaves it on.

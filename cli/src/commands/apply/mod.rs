@@ -97,6 +97,9 @@ struct Planned {
     /// The reason that nothing is done, though the node may differ from its manifest.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_alone: Option<&'static str>,
+    /// Why it is neither offered nor deployed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    off_offer: Option<String>,
     /// The parts of the deployment that differ from the manifest, and that need `--reinstall`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pending: Vec<String>,
@@ -127,6 +130,7 @@ impl Planned {
             builds_raid: steps.iter().any(|step| matches!(step, Step::Raid(_))),
             changes_firmware: steps.iter().any(|step| matches!(step, Step::Firmware(_))),
             services: steps.iter().any(|step| matches!(step, Step::Service(_))),
+            off_offer: None,
             left_alone: match machine.usage {
                 Usage::Free => None,
                 Usage::InUse => steps.is_empty().then_some("in use"),
@@ -205,12 +209,25 @@ impl Apply {
         }
         // Machine-readable output lists the nodes even if nothing changes.
         if count == 0 && session.format.is_prose() {
-            return applied.record_origins(&wanted).await;
+            applied.record_origins(&wanted).await?;
+            return check_deployed(&wanted.machines, &plan);
         }
         let began = Instant::now();
         let mut outcomes = applied.machines(&wanted.machines, &plan).await;
         outcomes.extend(applied.claims(&wanted, &plan).await);
-        report(session, outcomes, 0, began.elapsed())
+        report(session, outcomes, 0, began.elapsed())?;
+        check_deployed(&wanted.machines, &plan)
+    }
+}
+
+/// Fails if a machine that is off offer lacks the system of its manifest.
+fn check_deployed(machines: &[Machine], plan: &[Planned]) -> Result<(), Failure> {
+    let mut pairs = machines.iter().zip(plan).filter(|(machine, _)| machine.deployment.is_some());
+    match pairs.find_map(|(machine, planned)| Some((machine, planned.off_offer.as_ref()?))) {
+        Some((machine, reason)) => {
+            Err(Failure::failed(format!("{} is not deployed: {reason}", machine.name)))
+        }
+        None => Ok(()),
     }
 }
 
@@ -259,12 +276,14 @@ fn show(format: Format, plan: &[Planned], is_dry_run: bool) -> Result<(), Failur
         }
     }
     let mut table = Table::new(["NAME", "WHAT"]);
-    for Planned { name, steps, left_alone, pending, is_unadopted, .. } in plan {
+    for Planned { name, steps, left_alone, off_offer, pending, is_unadopted, .. } in plan {
         if let Some(reason) = left_alone {
             table.row(vec![
                 name.clone(),
                 format!("is left alone: its manifest says that it is {reason}"),
             ]);
+        } else if let Some(reason) = off_offer {
+            table.row(vec![name.clone(), format!("is left alone: {reason}")]);
         } else if *is_unadopted {
             let what = "is not cleaned: it runs a system that is not adopted; `bessemer node \
                         adopt` keeps that, and `node provide` erases it";

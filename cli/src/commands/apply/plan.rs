@@ -65,6 +65,14 @@ impl Reconciler<'_> {
         planned.is_unadopted = machine.usage == Usage::Free
             && machine.deployment.is_none()
             && difference::has_unadopted_system(&node, state);
+        if machine.usage == Usage::Free && !difference::has_unadopted_system(&node, state) {
+            planned.off_offer = difference::off_offer(machine, &node, &firmware);
+        }
+        if let Some(reason) = &planned.off_offer {
+            let verb = if machine.deployment.is_some() { "deployed" } else { "offered" };
+            eprintln!("{}", escaped(&format!("warning: {name} is not {verb}: {reason}")));
+            return Ok((steps, planned));
+        }
         if raid::pending(machine, &node).is_some() && !planned.builds_raid {
             let note = format!("note: {name} gets its spec.raid only once it has no system");
             eprintln!("{}", escaped(&note));

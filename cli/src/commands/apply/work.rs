@@ -74,6 +74,16 @@ impl Reconciler<'_> {
             let Some(step) = steps.into_iter().next() else {
                 let gone = || Failure::failed(format!("node {} is gone", machine.name));
                 let node = node.ok_or_else(gone)?;
+                // Its cleaning may have found a fault.
+                if let (Some(_), Some(reason)) = (
+                    &machine.deployment,
+                    difference::off_offer(machine, &node, &FirmwareWork::default()),
+                ) {
+                    return Err(Failure::failed(format!(
+                        "{} is not deployed: {reason}",
+                        machine.name
+                    )));
+                }
                 // A node that matches is this manifest's too.
                 match self.record_origin(machine, &node).await {
                     Err(Error::Refused(it)) if is_conflict(&it) => continue,
@@ -248,7 +258,11 @@ impl Reconciler<'_> {
                 (node, Goal::Rest)
             }
             Step::Revert => (client.abort_node(verb).await?, Goal::State("active")),
-            Step::Manage => (client.manage_node(verb).await?, Goal::State("manageable")),
+            Step::Manage => {
+                let mut order = NodeOrder::new(Action::Manage(verb), &[]);
+                order.keeps_offer = true;
+                (Box::pin(send(client, order)).await?, Goal::State("manageable"))
+            }
             Step::Power(on) => {
                 let state = if *on { PowerState::On } else { PowerState::Off };
                 (client.set_node_power(power(&name, version, *on)).await?, Goal::Power(state))

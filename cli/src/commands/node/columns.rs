@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use bessemer_proto::v1::{Claim, Node, NodeSpec, NodeStatus, PowerState};
+use bessemer_wire::fitness;
 use bessemer_wire::inventory::disk_from_proto;
 use serde_json::Value;
 
@@ -31,6 +32,8 @@ pub(crate) const NODES: View<Node> = View {
             cell: |node, _| spec(node).resource_class.clone(),
         },
         Column { title: "OWNER", wide: true, cell: |node, _| spec(node).owner.clone() },
+        Column { title: "LESSEE", wide: true, cell: |node, _| spec(node).lessee.clone() },
+        Column { title: "HEALTH", wide: true, cell: |node, _| status(node).health.clone() },
         Column { title: "VERSION", wide: true, cell: |node, _| node.version.to_string() },
         Column { title: "ADDRESS", wide: true, cell: |node, _| addresses(node) },
         Column {
@@ -61,7 +64,8 @@ fn id(node: &Node) -> &str {
 fn state(node: &Node) -> String {
     let status = status(node);
     let maintenance = if status.maintenance { " (maintenance)" } else { "" };
-    format!("{}{maintenance}", status.provision_state)
+    let unfit = if status.availability == "unfit" { " (unfit)" } else { "" };
+    format!("{}{maintenance}{unfit}", status.provision_state)
 }
 
 fn power(node: &Node) -> String {
@@ -139,6 +143,14 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("Idle agent", status.idle_until.map(|until| format!("until {until}")).unwrap_or_default()),
         ("Staged image", staged_image(node)),
         ("Health", status.health.clone()),
+        ("Alerts", Vec::from_iter(status.alerts.iter().map(fitness::describe_alert)).join("\n")),
+        (
+            "Last checked",
+            status.fitness_checked_at.map(|at| quantity::instant(Some(&at))).unwrap_or_default(),
+        ),
+        ("Firmware drift", status.drift.clone()),
+        ("Rollout", fitness::describe_turn(status)),
+        ("GPUs", status.inventory.as_ref().map(fitness::gpus).unwrap_or_default()),
         ("Model", format!("{} {}", status.vendor, status.product).trim().to_owned()),
         ("Architecture", status.architecture.clone()),
         ("Boot mode", status.boot_mode.clone()),
@@ -184,6 +196,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("Conductor group", spec.conductor_group.clone()),
         ("Owner", spec.owner.clone()),
         ("Lessee", lessee(spec)),
+        ("Allocation", status.allocation_name.clone()),
         ("Shard", spec.shard.clone()),
         ("Parent node", spec.parent_node.clone()),
         ("Chassis", spec.chassis_id.clone()),

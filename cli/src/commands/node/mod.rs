@@ -1,9 +1,11 @@
 //! `bessemer node`.
 
 mod accept;
+mod alert;
 mod changes;
 pub(crate) mod columns;
 mod console;
+mod count;
 pub(crate) mod deploy;
 mod edit;
 pub(crate) mod enroll;
@@ -106,6 +108,8 @@ pub(crate) enum NodeCommand {
     Vif(vif::VifCommand),
     /// Attach to the serial console.
     Console(console::Console),
+    /// Raise or clear an alert. A critical one keeps the node from allocations
+    Alert(alert::Alert),
     /// Turn maintenance mode on or off.
     Maintenance(power::Maintenance),
     /// Report the settings that a node lacks for each operation. Changes nothing.
@@ -156,6 +160,7 @@ impl NodeCommand {
             Self::SecureBoot(state) => Box::pin(state.run(session)).await,
             Self::Vif(vif) => Box::pin(vif.run(session)).await,
             Self::Console(console) => console.run(session).await,
+            Self::Alert(alert) => alert.run(session).await,
             Self::Maintenance(maintenance) => maintenance.run(session).await,
             Self::Validate(validate) => validate.run(session).await,
             Self::History(history) => history.run(session).await,

@@ -1,7 +1,7 @@
 //! `node list` and `node show`.
 
 use bessemer_domain::node::HardwareType;
-use bessemer_domain::selector::Selector;
+use bessemer_domain::selector::{NodeKey, Selector};
 use bessemer_proto::v1::{GetNodeHealthRequest, GetNodeRequest, NodeFilter};
 
 use super::columns::NODES;
@@ -68,6 +68,9 @@ pub(crate) struct List {
     /// After the list, print each node again when it changes, until Ctrl-C.
     #[arg(short, long)]
     watch: bool,
+    /// Count the free, leased and unfit nodes by these keys, such as `resource_class,extra.rack,tenant`
+    #[arg(long, value_name = "KEY,KEY", value_delimiter = ',', conflicts_with = "watch")]
+    count_by: Vec<NodeKey>,
 }
 
 impl List {
@@ -96,6 +99,9 @@ impl List {
         let selector = self.select.unwrap_or_default();
         super::selection::warn_of(session, &selector).await;
         let filter = NodeFilter { selector: selector.to_string(), ..filter };
+        if !self.count_by.is_empty() {
+            return super::count::run(session, filter, &self.count_by).await;
+        }
         if self.watch {
             return Box::pin(super::watch::run(session, filter)).await;
         }

@@ -176,6 +176,10 @@ pub(crate) fn skipped(found: &SelectNodesResponse) -> Vec<(String, String)> {
             let phrase = format!("{count} {noun} with a system that is not adopted ({names})");
             return (phrase, "to include such nodes, name them".to_owned());
         }
+        if cause == Cause::NodeUnfit.as_str() {
+            let phrase = format!("{count} {noun} with a critical alert ({names})");
+            return (phrase, "to deploy to such nodes all the same, name them".to_owned());
+        }
         let remedy = format!("to include {word} nodes, name them, or add `{word}=any` to --select");
         (format!("{count} {word} {noun} ({names})"), remedy)
     };

@@ -73,6 +73,9 @@ struct Limits {
     /// Let each node wait at its turn until `rollout release` names it, so that it can be drained.
     #[arg(long)]
     wait_for_release: bool,
+    /// Release a node that has waited for this long, such as `4h`
+    #[arg(long, value_name = "DURATION", value_parser = crate::arguments::duration, requires = "wait_for_release")]
+    release_within: Option<std::time::Duration>,
     /// Stop the rollout when more than this percentage of its nodes has failed.
     #[arg(long, value_name = "PERCENT", default_value_t = 10)]
     max_failed: u32,
@@ -222,6 +225,9 @@ impl RolloutArguments {
                 runbooks: self.runbooks.clone(),
                 key_limits: limits.max_per.iter().map(|it| it.0.clone()).collect(),
                 wait_for_release: limits.wait_for_release,
+                release_within_seconds: limits
+                    .release_within
+                    .map_or(0, |limit| limit.as_secs().clamp(1, u32::MAX.into()) as u32),
             }),
             ..CreateRolloutRequest::default()
         })

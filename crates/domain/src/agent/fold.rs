@@ -203,6 +203,10 @@ fn fold_idle_timeout(node: &mut Node, hold: Option<&Hold>, warnings: &mut Warnin
             let message = format!("the idle timeout will not power the machine off: {reason}");
             warnings.insert(Topic::IdleTimeout, message);
         }
+        Event::IdleTimeoutRestarted { until } => {
+            node.machine.idle.iter_mut().for_each(|idle| idle.until = *until);
+            warnings.remove(&Topic::IdleTimeout);
+        }
         Event::HoldReleased { resume: false } if hold.is_some_and(|it| it.idle_until == until) => {
             end_idle(node);
         }

@@ -1,12 +1,13 @@
 //! Groups of allocations, which are created together or not at all, and their expiry.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::AllocationSpec;
+use super::{AddressRange, AllocationSpec};
 use crate::model::ids::{AllocationId, NodeName};
-use crate::model::{Invalid, Timestamp};
+use crate::model::{Invalid, JsonMap, Timestamp};
 use crate::selector::{Field, NodeKey, Selector};
 
 /// The maximum number of allocations that one command creates, renews or deletes.
@@ -30,6 +31,9 @@ pub struct GroupRequest {
     pub placement: Placement,
     /// The time after which the allocations expire, unless they are renewed or deployed.
     pub ttl_seconds: Option<u32>,
+    /// The range from which each member gets an address.
+    #[serde(default)]
+    pub addresses: Option<AddressRange>,
 }
 
 /// The requirements on a group's nodes, beyond those of Ironic's allocations.
@@ -45,8 +49,6 @@ pub struct Placement {
     pub max_per_value: Option<u32>,
 }
 
-impl Placement {}
-
 /// The group of an allocation, and the request that created it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -55,7 +57,7 @@ pub struct Membership {
     pub group: String,
     /// The allocation's place in the group, from 1.
     pub number: usize,
-    /// The number of allocations that the request created.
+    /// The number of allocations that the group has had, with those of this request.
     pub size: usize,
     /// The request's selector.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -66,6 +68,45 @@ pub struct Membership {
     /// The key over which the nodes were spread.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub spread: String,
+    /// The most nodes with one value of `spread`, if the request has named that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_per_value: Option<u32>,
+    /// The group's addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addresses: Option<AddressRange>,
+    /// This member's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
+}
+
+/// What a deployment gets from its node's place in a group. Its request takes precedence.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Member {
+    /// The allocation's name.
+    pub host_name: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
+    /// `network_data.json` with that address, for the ports that the node had at the order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_data: Option<JsonMap>,
+}
+
+impl Membership {
+    /// The conditions that the group was created with.
+    pub(crate) fn placement(&self) -> Result<Placement, Invalid> {
+        let key = |text: &str| (!text.is_empty()).then(|| text.parse()).transpose();
+        Ok(Placement {
+            selector: if self.selector.is_empty() {
+                Selector::default()
+            } else {
+                self.selector.parse()?
+            },
+            same: key(&self.same)?,
+            spread: key(&self.spread)?,
+            max_per_value: self.max_per_value,
+        })
+    }
 }
 
 /// The time at which an allocation ends, unless it is renewed or its node is deployed.
@@ -135,17 +176,21 @@ impl GroupRequest {
         }
     }
 
-    pub(crate) fn membership(&self, number: usize) -> Membership {
+    /// The membership of its allocations, without their numbers and addresses.
+    pub(crate) fn membership(&self) -> Membership {
         let text = |key: &Option<NodeKey>| key.as_ref().map(ToString::to_string);
         let first = || self.allocations.first().map(ToString::to_string);
         let name = self.spec.name.as_ref().map(ToString::to_string);
         Membership {
             group: name.or_else(first).unwrap_or_default(),
-            number,
+            number: 0,
             size: self.allocations.len(),
             selector: self.placement.selector.to_string(),
             same: text(&self.placement.same).unwrap_or_default(),
             spread: text(&self.placement.spread).unwrap_or_default(),
+            max_per_value: self.placement.max_per_value,
+            addresses: self.addresses.clone(),
+            address: None,
         }
     }
 }
@@ -153,9 +198,9 @@ impl GroupRequest {
 impl Placement {
     fn check(&self) -> Result<(), Invalid> {
         for (field, key) in [("same", &self.same), ("spread", &self.spread)] {
-            if *key == Some(NodeKey::Field(Field::Trait)) {
+            if let Some(NodeKey::Field(several @ (Field::Trait | Field::Alert))) = key {
                 let reason = "has several values on a node; use a key such as `extra.rack`";
-                return Err(Invalid::new(field, "trait", reason));
+                return Err(Invalid::new(field, several.as_str(), reason));
             }
         }
         match (&self.spread, self.max_per_value) {

@@ -3,7 +3,12 @@
 //! An allocation is decided within its command: it gets a node, or records the condition that left
 //! none. The members of a group are created together or not at all. An allocation ends when it is
 //! deleted, when it expires, or when its project loses the node.
+//!
+//! An allocation with an owner leases a node of the site to that project, until it ends. A group can
+//! grow under the conditions that it was created with, and a member can move to a spare node. A
+//! [`Member`]'s deployments get its name and its address.
 
+mod addresses;
 pub(crate) mod decide;
 mod fold;
 mod group;
@@ -14,7 +19,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::group::{Expiry, GROUP_SIZE_MAX, GroupRequest, Membership, Placement};
+pub use self::addresses::AddressRange;
+pub use self::group::{Expiry, GROUP_SIZE_MAX, GroupRequest, Member, Membership, Placement};
 pub(crate) use self::shortage::NO_NODE_FITS;
 pub use self::shortage::Shortage;
 use crate::model::ids::{AllocationId, NodeId, NodeName};
@@ -42,7 +48,7 @@ pub struct AllocationSpec {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub candidate_nodes: Vec<NodeId>,
     /// The project that the allocation is for. It must match the node's lessee or, without one, the
-    /// node's owner, if set.
+    /// node's owner. A node that has neither is leased to it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub owner: String,
     /// Arbitrary client metadata.

@@ -9,7 +9,7 @@ mod fold;
 pub mod queries;
 pub mod ring;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +28,9 @@ pub struct Registration {
     pub hardware_types: BTreeSet<String>,
     /// gRPC address at which agents open their session.
     pub address: String,
+    /// The site settings that its own file has, and that apply to it unless a command sets them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
 }
 
 /// A conductor that has registered at least once.

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::conductor::Conductor;
-use crate::machine::Subject;
 use crate::model::ids::{ConductorId, NodeId};
+use crate::model::subject::Subject;
 
 /// Points of each conductor on the circle. 128 keep the largest share of 10 conductors within about
 /// 25 % of the mean.
@@ -151,6 +151,7 @@ mod tests {
                 conductor_group: String::new(),
                 hardware_types: BTreeSet::from(["fake".to_owned()]),
                 address: String::new(),
+                settings: Default::default(),
             },
             online: true,
             since: Timestamp::default(),

@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::allocation::Member;
 use crate::boot::KernelArguments;
 use crate::model::Timestamp;
 use crate::model::ids::CommandId;
@@ -88,6 +89,9 @@ pub struct Deployment {
     /// A client's digest of the manifest that describes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest_digest: Option<String>,
+    /// The name and address that it has as a member of a group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<Box<Member>>,
 }
 
 impl DeploymentSpec {
@@ -127,6 +131,7 @@ impl Deployment {
             installer: None,
             addresses: None,
             manifest_digest: None,
+            member: None,
         }
     }
 

@@ -1,11 +1,14 @@
 //! The recorded facts about a node's physical machine: its identity and how its firmware boots.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::SystemIdentity;
 use crate::agent::{EarlyBoot, IdleAgent};
 use crate::boot::BootMode;
 use crate::disk::RaidVolume;
+use crate::fitness::Alert;
 use crate::model::ids::NodeId;
 use crate::node::Node;
 
@@ -35,6 +38,9 @@ pub struct Machine {
     /// The overall health that its BMC last reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health: Option<MachineHealth>,
+    /// Its faults, by their source.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub alerts: BTreeMap<String, Alert>,
     /// The time from the power-on to the agent's call in a recent boot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub boot_seconds: Option<u32>,
@@ -93,7 +99,7 @@ pub struct MachineModel {
 }
 
 /// A machine's overall health. The names are Redfish's, and are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum MachineHealth {
     /// Normal.
@@ -217,7 +223,7 @@ pub enum MachineFact {
     SecureBoot(bool, BootChangeCause),
     /// The kind of machine.
     Model(MachineModel),
-    /// The machine's overall health.
+    /// The health of the system alone. A full reading may have found a worse one, which stays.
     Health(MachineHealth),
     /// The progress of booting the agent while the image is prepared.
     EarlyBoot(EarlyBoot),
@@ -239,7 +245,7 @@ impl MachineFact {
             Self::BootMode(mode, _) => machine.boot_mode != Some(*mode),
             Self::SecureBoot(enabled, _) => machine.secure_boot != Some(*enabled),
             Self::Model(model) => machine.model.as_ref() != Some(model),
-            Self::Health(health) => machine.health != Some(*health),
+            Self::Health(health) => machine.health < Some(*health),
             Self::EarlyBoot(phase) => machine.early_boot.is_some_and(|recorded| recorded < *phase),
             Self::BootTime(seconds) => {
                 machine.boot_seconds.is_none_or(|it| it.abs_diff(*seconds) > BOOT_TOLERANCE_SECONDS)

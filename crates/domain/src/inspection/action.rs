@@ -5,7 +5,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::path::{filled, text};
+use super::path::{check_placeholders, filled, text};
 use super::{OBJECTS, TEXTS};
 use crate::inspection::error::RuleError;
 use crate::model::Invalid;
@@ -84,6 +84,7 @@ impl Action {
             let reason = if has_value { "is required" } else { "is given, and unset needs none" };
             return Err(Invalid::new("value", &self.value.to_string(), reason));
         }
+        check_placeholders(&self.value)?;
         // The result of a template is validated when it is filled in.
         let is_template = self.value.as_str().is_some_and(|text| text.contains('{'));
         match (self.op, is_template) {

@@ -8,8 +8,8 @@ use regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::path::{is_path, lookup, text};
-use crate::model::Invalid;
+use super::path::{check_path, lookup, text};
+use crate::model::{Invalid, JsonMap};
 
 /// The maximum size of a compiled pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
@@ -40,6 +40,9 @@ pub struct Condition {
     /// How many values must match if the path selects several.
     #[serde(default)]
     pub multiple: Multiple,
+    /// With [`Multiple::Count`], the values that an item must have to be counted.
+    #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
+    pub filter: JsonMap,
 }
 
 /// How many of several values must match.
@@ -52,6 +55,8 @@ pub enum Multiple {
     Any,
     /// Every value.
     All,
+    /// The number of values is compared, in place of the values.
+    Count,
 }
 
 /// A comparison operator.
@@ -136,9 +141,11 @@ impl FromStr for Operator {
 
 impl Condition {
     pub(super) fn check(&self) -> Result<(), Invalid> {
-        if !is_path(&self.field) {
-            let reason = "is not a path such as inventory.memory_bytes or node.properties.rack";
-            return Err(Invalid::new("field", &self.field, reason));
+        check_path("field", &self.field)?;
+        if self.multiple == Multiple::Count {
+            self.check_count()?;
+        } else if !self.filter.is_empty() {
+            return Err(Invalid::new("filter", "", "needs `multiple: count`"));
         }
         let refuse = |reason: String| Err(Invalid::new("value", &self.value.to_string(), reason));
         match (self.op, &self.value) {
@@ -160,11 +167,41 @@ impl Condition {
         }
     }
 
+    fn check_count(&self) -> Result<(), Invalid> {
+        use Operator::{Eq, Ge, Gt, Le, Lt, Ne};
+        if ![Eq, Ne, Lt, Le, Gt, Ge].contains(&self.op) {
+            let reason = "cannot compare a count; use eq, ne, lt, le, gt or ge";
+            return Err(Invalid::new("op", self.op.as_str(), reason));
+        }
+        if !self.value.is_number() {
+            return Err(Invalid::new("value", &self.value.to_string(), "is not a number"));
+        }
+        self.filter
+            .keys()
+            .try_for_each(|key| check_path("filter", &format!("{}.{key}", self.field)))
+    }
+
+    /// The number of items among the values that pass the filter.
+    fn count(&self, found: &[&Value]) -> usize {
+        let items = found.iter().flat_map(|value| match value {
+            Value::Array(items) => items.as_slice(),
+            single => std::slice::from_ref(*single),
+        });
+        let passes = |item: &&Value| {
+            let has = |(key, wanted): (&String, _)| {
+                lookup(item, key).iter().any(|it| is_same(it, wanted))
+            };
+            !item.is_null() && self.filter.iter().all(has)
+        };
+        items.filter(passes).count()
+    }
+
     /// Evaluates the condition against `document`.
     pub(super) fn holds(&self, document: &Value) -> bool {
         let found = lookup(document, &self.field);
         let is_there = found.iter().any(|value| !value.is_null());
         let matches_value = match (self.op, self.multiple) {
+            (_, Multiple::Count) => self.matches_value(&self.count(&found).into()),
             (Operator::IsNone, _) => !is_there,
             (Operator::IsEmpty, _) => found.iter().all(|value| is_empty(value)),
             (_, Multiple::Any) => found.iter().any(|value| self.matches_value(value)),
@@ -265,15 +302,51 @@ mod tests {
     fn condition(field: &str, op: &str, value: Value) -> Condition {
         let (negated, op) = op.strip_prefix('!').map_or((false, op), |op| (true, op));
         let (field, op) = (field.to_owned(), op.parse().unwrap());
-        Condition { field, op, negated, value, multiple: Multiple::Any }
+        Condition { field, op, negated, value, multiple: Multiple::Any, filter: JsonMap::new() }
+    }
+
+    #[test]
+    fn count_compares_the_number_of_items_that_pass_the_filter() {
+        let devices = json!([{"kind": "gpu"}, {"kind": "network"}, {"kind": "gpu"}]);
+        let count = |op, value: u32, filter: Value| Condition {
+            multiple: Multiple::Count,
+            filter: serde_json::from_value(filter).unwrap(),
+            ..condition("inventory.details.pci_devices", op, value.into())
+        };
+        let document = json!({"inventory": {"details": {"pci_devices": devices}}});
+        assert!(count("eq", 2, json!({"kind": "gpu"})).holds(&document));
+        assert!(count("eq", 3, json!({})).holds(&document));
+        assert!(count("lt", 8, json!({"kind": "gpu"})).holds(&json!({"inventory": {}})));
+        assert_eq!(count("lt", 8, json!({"kind": "gpu"})).check(), Ok(()));
+        assert_eq!(count("lt", 8, json!({"knd": "gpu"})).check().unwrap_err().field, "filter");
+        assert_eq!(count("contains", 8, json!({})).check().unwrap_err().field, "op");
+    }
+
+    #[test]
+    fn path_that_cannot_exist_is_refused() {
+        for (path, problem) in [
+            ("inventory.details.pci_devices.7.kind", ""),
+            ("inventory.details.interfaces.neighbour.vlan", ""),
+            ("inventory.interfaces.addresses.0", ""),
+            ("node.extra.any.key", ""),
+            ("node.traits", ""),
+            ("inventory.memory_byte", "is not one of"),
+            ("inventory.details.pci_devices[7].kind", "after a dot"),
+            ("inventory.cpu_count.total", "has no fields"),
+            ("node.lessee", "is not one of"),
+        ] {
+            let reason = condition(path, "eq", 1.into()).check().err().map(|it| it.reason);
+            assert_eq!(reason.is_some(), !problem.is_empty(), "{path}");
+            assert!(reason.unwrap_or_default().contains(problem), "{path}");
+        }
     }
 
     #[test]
     fn operators_evaluate_as_in_ironic() {
-        let document = json!({"inventory": {
+        let document = json!({"node": {"extra": {
             "cpu_count": 8, "system_vendor": "Dell Inc.", "empty": "", "is_new": true,
             "disks": [{"size_bytes": 100}, {"size_bytes": 900}], "address": "10.0.7.9/24",
-        }});
+        }}});
         let holding = [
             ("cpu_count", "eq", json!(8.0)),
             ("cpu_count", "ne", json!(9)),
@@ -297,7 +370,7 @@ mod tests {
             ("rack", "!eq", json!(1)),
         ];
         for (field, op, value) in holding {
-            let condition = condition(&format!("inventory.{field}"), op, value);
+            let condition = condition(&format!("node.extra.{field}"), op, value);
             condition.check().unwrap();
             assert!(condition.holds(&document), "{condition:?}");
             let opposite = Condition { negated: !condition.negated, ..condition };
@@ -305,7 +378,7 @@ mod tests {
         }
         let all = Condition {
             multiple: Multiple::All,
-            ..condition("inventory.disks.size_bytes", "gt", json!(500))
+            ..condition("node.extra.disks.size_bytes", "gt", json!(500))
         };
         assert!(!all.holds(&document));
     }
@@ -315,11 +388,11 @@ mod tests {
         for (field, op, value, wrong) in [
             ("memory", "eq", json!(1), "field"),
             ("inventory.", "eq", json!(1), "field"),
-            ("inventory.a", "eq", Value::Null, "value"),
-            ("inventory.a", "is-none", json!(1), "value"),
-            ("inventory.a", "one-of", json!(1), "value"),
-            ("inventory.a", "matches", json!("("), "value"),
-            ("inventory.a", "in-net", json!("10.0.0.0/33"), "value"),
+            ("node.extra.a", "eq", Value::Null, "value"),
+            ("node.extra.a", "is-none", json!(1), "value"),
+            ("node.extra.a", "one-of", json!(1), "value"),
+            ("node.extra.a", "matches", json!("("), "value"),
+            ("node.extra.a", "in-net", json!("10.0.0.0/33"), "value"),
         ] {
             assert_eq!(condition(field, op, value).check().unwrap_err().field, wrong);
         }

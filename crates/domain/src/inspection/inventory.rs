@@ -55,6 +55,9 @@ pub struct InventoryDetails {
     /// NUMA nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub numa_nodes: Vec<NumaNode>,
+    /// The processors, GPUs and memory modules that the BMC has listed at the last inspection.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub modules: Vec<Module>,
     /// Whether the inventory comes from the BMC, whose disks may differ from those an agent sees.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_from_bmc: bool,
@@ -77,6 +80,20 @@ pub struct PciDevice {
     pub kind: String,
     /// The device's NUMA node.
     pub numa_node: Option<u32>,
+}
+
+/// A part that can be replaced, as the BMC lists it.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Module {
+    /// `cpu`, `gpu`, `memory` or `other`.
+    pub kind: String,
+    /// The BMC's name of its place.
+    pub slot: String,
+    /// The model, or the part number.
+    pub model: String,
+    pub serial: String,
 }
 
 /// A NUMA node.
@@ -146,9 +163,14 @@ impl Inventory {
         if self.is_from_bmc() { &[] } else { &self.disks }
     }
 
-    /// Copies missing neighbours from an earlier inventory, because only an inspection waits for
-    /// LLDP.
-    pub fn keep_neighbours(&mut self, earlier: &Self) {
+    /// Copies missing neighbours and modules from an earlier inventory, because only an inspection
+    /// waits for LLDP and asks the BMC.
+    pub fn keep_inspected(&mut self, earlier: &Self) {
+        if let (Some(own), Some(earlier)) = (&mut self.details, &earlier.details)
+            && own.modules.is_empty()
+        {
+            own.modules.clone_from(&earlier.modules);
+        }
         let known = earlier.details.iter().flat_map(|details| &details.interfaces);
         for interface in self
             .details

@@ -21,18 +21,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::model::Invalid;
-use crate::model::ids::{InspectionRuleId, NodeName};
+use crate::model::ids::{InspectionRuleId, NodeId, NodeName};
 use crate::model::json::JsonMap;
 use crate::network::port::MacAddress;
-use crate::node::{FieldChange, Node, TRAITS_MAX};
+use crate::node::{FieldChange, Node, NodeSpec, TRAITS_MAX};
 use crate::resource::{Resource, Spec};
 
 pub use self::action::{Action, ActionOperation};
 pub use self::condition::{Condition, Multiple, Operator};
 pub use self::hook::Hook;
 pub use self::inventory::{
-    Disk, InterfaceDetails, Inventory, InventoryDetails, Neighbour, NetworkInterface, NumaNode,
-    PciDevice,
+    Disk, InterfaceDetails, Inventory, InventoryDetails, Module, Neighbour, NetworkInterface,
+    NumaNode, PciDevice,
 };
 pub use self::ironic::{IronicRule, inventory_json};
 
@@ -185,7 +185,7 @@ pub fn findings_with<'a>(
                 .map_err(|reason| format!("inspection rule {}: {reason}", rule.name))?;
             continue;
         }
-        let mut document = document(&node, inventory);
+        let mut document = document(node.id, node.name.as_ref(), &node.spec, inventory);
         if !rule.conditions.iter().all(|condition| condition.holds(&document)) {
             continue;
         }
@@ -197,7 +197,7 @@ pub fn findings_with<'a>(
             // Check after every action, because each can double a value's size.
             let checked = node.spec.check_limits(&before);
             checked.map_err(|invalid| format!("inspection rule {}: {invalid}", rule.name))?;
-            document = self::document(&node, inventory);
+            document = self::document(node.id, node.name.as_ref(), &node.spec, inventory);
         }
     }
     if node.spec.traits.len() > TRAITS_MAX {
@@ -208,13 +208,17 @@ pub fn findings_with<'a>(
 }
 
 /// The document that paths refer to, with the keys `inventory` and `node`.
-fn document(node: &Node, inventory: &Inventory) -> serde_json::Value {
-    let spec = &node.spec;
+fn document(
+    id: NodeId,
+    name: Option<&NodeName>,
+    spec: &NodeSpec,
+    inventory: &Inventory,
+) -> serde_json::Value {
     json!({
         "inventory": inventory,
         "node": {
-            "uuid": node.id,
-            "name": node.name,
+            "uuid": id,
+            "name": name,
             "driver": spec.driver,
             "resource_class": spec.resource_class,
             "conductor_group": spec.conductor_group,

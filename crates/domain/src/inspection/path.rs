@@ -1,8 +1,18 @@
 //! Paths into the document that rules evaluate, such as `inventory.disks.size_bytes`.
 
-use serde_json::Value;
+use std::sync::LazyLock;
 
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::{
+    Disk, InterfaceDetails, Inventory, InventoryDetails, Module, Neighbour, NetworkInterface,
+    NumaNode, PciDevice,
+};
 use crate::inspection::error::RuleError;
+use crate::model::Invalid;
+use crate::model::ids::NodeId;
+use crate::node::NodeSpec;
 
 /// All values at the path. In a list, a numeric key selects one item, and any other key is applied
 /// to every item.
@@ -33,6 +43,80 @@ pub(super) fn is_path(path: &str) -> bool {
     let begins = ["inventory.", "node."].iter().any(|root| path.starts_with(root));
     begins && path.split('.').all(|key| !key.is_empty())
 }
+
+/// Refuses a path that selects nothing on any machine.
+pub(super) fn check_path(field: &str, path: &str) -> Result<(), Invalid> {
+    let refuse = |reason: String| Err(Invalid::new(field, path, reason));
+    if !is_path(path) {
+        return refuse(
+            "is not a path such as inventory.memory_bytes or node.properties.rack".to_owned(),
+        );
+    }
+    if ["node.properties.", "node.extra."].iter().any(|free| path.starts_with(free)) {
+        return Ok(());
+    }
+    let mut value = &*EVERY_FIELD;
+    for key in path.split('.') {
+        if let Value::Array(items) = value {
+            value = &items[0];
+            if key.parse::<usize>().is_ok() {
+                continue;
+            }
+        }
+        let Value::Object(object) = value else {
+            return refuse(format!("cannot exist: the value before `{key}` has no fields"));
+        };
+        match object.get(key) {
+            Some(inner) => value = inner,
+            None if key.contains('[') => {
+                return refuse(format!(
+                    "cannot exist: write the index of `{key}` after a dot, as in disks.0"
+                ));
+            }
+            None => {
+                let known = Vec::from_iter(object.keys().map(String::as_str)).join(", ");
+                return refuse(format!("cannot exist: `{key}` is not one of: {known}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a text with a placeholder whose path cannot exist.
+pub(super) fn check_placeholders(value: &Value) -> Result<(), Invalid> {
+    let parts = value.as_str().into_iter().flat_map(|text| text.split('{').skip(1));
+    let paths = parts.filter_map(|part| Some(part.split_once('}')?.0));
+    paths.filter(|path| is_path(path)).try_for_each(|path| check_path("value", path))
+}
+
+/// A document with every field, and one item in each list.
+static EVERY_FIELD: LazyLock<Value> = LazyLock::new(|| {
+    let interface = InterfaceDetails {
+        driver: "-".to_owned(),
+        pci_address: "-".to_owned(),
+        neighbour: Some(Neighbour::default()),
+        ..InterfaceDetails::default()
+    };
+    let details = InventoryDetails {
+        cpu_flags: vec![String::new()],
+        interfaces: vec![interface],
+        pci_devices: vec![PciDevice::default()],
+        numa_nodes: vec![NumaNode::default()],
+        modules: vec![Module::default()],
+        is_from_bmc: true,
+        ..InventoryDetails::default()
+    };
+    let inventory = Inventory {
+        disks: vec![Disk::default()],
+        interfaces: vec![NetworkInterface { addresses: vec![String::new()], ..Default::default() }],
+        details: Some(Box::new(details)),
+        ..Inventory::default()
+    };
+    let mut document =
+        super::document(NodeId::new(Uuid::nil()), None, &NodeSpec::default(), &inventory);
+    document["node"]["traits"] = vec![""].into();
+    document
+});
 
 /// Substitutes the `{path}` placeholders in a string value. A string that is a single placeholder
 /// keeps the type of the referenced value, such as a number.

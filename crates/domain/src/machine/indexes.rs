@@ -37,6 +37,8 @@ pub(crate) struct Indexes {
     pub(crate) places: OrdMap<NodeId, (String, Timestamp, NodeId)>,
     /// In-flight nodes and their rollouts.
     pub(crate) rolling: OrdSet<(NodeId, RolloutId)>,
+    /// The nodes that a rollout has yet to start. A node is in one such rollout at most.
+    pub(crate) pending: OrdMap<NodeId, RolloutId>,
     /// The runbooks that name versions or settings, parsed.
     pub(crate) baselines: OrdMap<TemplateId, Arc<Baseline>>,
     pub(crate) rings: Arc<Rings>,

@@ -153,8 +153,8 @@ mod tests {
             let mut events = events.lines().map(decoded).peekable();
             let mut reader = Reader::default();
             for line in commands.lines() {
-                // No later version has this command; the reader folds its event.
-                if line.contains("raise_feature_level") {
+                // No later version has these commands; the reader folds their events.
+                if line.contains("raise_feature_level") || line.contains("reseal_config_drive") {
                     let id = serde_json::from_str::<Value>(line).unwrap()["id"].take();
                     while let Some((record, line)) =
                         events.next_if(|it| json!(it.0.command_id) == id)

@@ -1,18 +1,24 @@
 //! Up to level 8, a node did not record whose data its disks hold after a cleaning.
 //!
 //! A manifest's digest was a part of its deployment's id, and the condition that an allocation had
-//! failed was only named in its error.
+//! failed was only named in its error. A node had no alerts, no expected parts and no mark of its
+//! withdrawal.
 //!
 //! Today's folds read the events of that level. The conversion replaces all that they have derived
 //! about this data, so that a snapshot and its events give the same state.
 
+use std::sync::Arc;
+
 use uuid::{Uuid, Version};
 
 use crate::allocation::AllocationOutcome;
+use crate::disk::survey::Source;
+use crate::fitness::fold::Fitness;
+use crate::fitness::{Alert, BMC, PartCounts, Severity, bmc_message};
 use crate::machine::State;
 use crate::model::FeatureLevel;
-use crate::node::Node;
-use crate::plan::Step;
+use crate::node::{Node, ProvisionState};
+use crate::plan::{Plan, PlanKind, Step};
 use crate::tenant::fold::data::protects_disks;
 use crate::tenant::{Item, Label, Tenure};
 
@@ -27,7 +33,12 @@ pub(super) fn convert(state: &mut State) {
         let may_have_kept = node.deployment.is_none()
             && protects_disks(&node.spec)
             && !state.tenures(node).history.is_empty();
+        let (fitness, alert) = (fitness_of(state, node), bmc_alert(node));
         let record = &mut state.records[&id];
+        record.parts_mut().fitness = fitness;
+        if let Some(alert) = alert {
+            Arc::make_mut(&mut record.node).machine.alerts.insert(BMC.to_owned(), alert);
+        }
         let tenures = &mut record.parts_mut().tenures;
         tenures.set(Item::Data, data);
         tenures.staged = staged;
@@ -72,4 +83,24 @@ fn manifest_digest(id: Uuid) -> Option<String> {
 
 fn failed_condition(error: &str) -> Option<&str> {
     Some(error.strip_prefix("no node fits: condition `")?.split_once("` leaves ")?.0)
+}
+
+/// The last inventory stands for the last inspection. A `manageable` node was withdrawn if its last
+/// plan has failed, or is one that only a node on offer has.
+fn fitness_of(state: &State, node: &Node) -> Fitness {
+    let is_python = state.survey(node.id).is_some_and(|it| it.source == Source::PythonAgent);
+    let expected = node.inventory.as_deref().and_then(|it| PartCounts::of(it, is_python));
+    let was_offered = |plan: &Plan| {
+        plan.error().is_some()
+            || [PlanKind::Clean, PlanKind::Stage, PlanKind::Undeploy].contains(&plan.kind)
+    };
+    let is_manageable = node.provision.state == ProvisionState::Manageable;
+    let is_withdrawn = is_manageable && node.plan.as_ref().is_some_and(was_offered);
+    Fitness { expected: expected.map(Arc::new), checked_at: None, is_withdrawn }
+}
+
+fn bmc_alert(node: &Node) -> Option<Alert> {
+    let health = node.machine.health?;
+    let (severity, message) = (Severity::of(health)?, bmc_message(health, None));
+    Some(Alert { severity, message, since: node.updated_at, tenure: None })
 }

@@ -10,6 +10,7 @@ mod problem;
 mod reason;
 mod revision;
 pub mod secret;
+pub(crate) mod subject;
 mod timestamp;
 mod warning;
 

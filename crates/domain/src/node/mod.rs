@@ -311,12 +311,20 @@ impl Node {
             && self.deployment.as_ref().is_some_and(|it| it.spec.boot_timeout_seconds.is_none())
     }
 
+    /// The name that its system gets, unless the request has one.
+    #[must_use]
+    pub fn host_name(&self) -> String {
+        let member = self.deployment.as_ref().and_then(|deployment| deployment.member.as_ref());
+        member.and_then(|member| member.host_name.clone()).unwrap_or_else(|| self.label())
+    }
+
     /// Whether the node can be allocated.
     #[must_use]
     pub fn is_offered(&self) -> bool {
         self.provision.state == ProvisionState::Available
             && self.maintenance.is_none()
             && self.allocation.is_none()
+            && self.spec.retired.is_none()
     }
 
     /// The node's sort key among allocatable nodes: by resource class, then longest available

@@ -7,7 +7,8 @@ use crate::boot::kexec::KexecPhase;
 use crate::deployment::ImageChecksum;
 use crate::disk::erasure::Erasure;
 use crate::disk::survey::{Assignment, RootVolume, Survey};
-use crate::identity::SystemIdentity;
+use crate::fitness::PartCounts;
+use crate::identity::{MachineHealth, SystemIdentity};
 use crate::inspection::Disk;
 use crate::model::Topic;
 use crate::model::ids::{CommandId, PlanId};
@@ -18,6 +19,9 @@ use crate::model::ids::{CommandId, PlanId};
 pub enum Observation {
     /// The identity that the BMC reports.
     BmcIdentity(SystemIdentity),
+    /// The parts that the agent has found, and the BMC's health with its cause, at the end of a
+    /// cleaning.
+    Fitness { parts: Option<PartCounts>, health: Option<(MachineHealth, Option<String>)> },
     /// The identity that the bound agent reports.
     AgentIdentity(SystemIdentity),
     /// The idle agent does not answer at its timeout, so the machine may run something else.

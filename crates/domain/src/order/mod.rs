@@ -42,6 +42,9 @@ pub struct Order {
     pub action: Action,
     #[serde(default)]
     pub conditions: Conditions,
+    /// For `manage`: the caller will provide the node again, so it does not count as withdrawn.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_offer: bool,
 }
 
 /// What an order does.
@@ -97,7 +100,7 @@ impl Order {
     /// An order without conditions.
     #[must_use]
     pub fn new(node: NodeId, action: Action) -> Self {
-        Self { node, action, conditions: Conditions::default() }
+        Self { node, action, conditions: Conditions::default(), keeps_offer: false }
     }
 
     /// The order, for this version of the node only. `None` stands for any.

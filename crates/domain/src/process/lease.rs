@@ -163,6 +163,7 @@ mod tests {
             conductor_group: String::new(),
             hardware_types: BTreeSet::from(["fake".to_owned()]),
             address: "http://127.0.0.1:1".into(),
+            settings: Default::default(),
         };
         let command = Command::new(
             CommandId::new(Uuid::from_u128(number)),

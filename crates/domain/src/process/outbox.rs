@@ -234,6 +234,7 @@ mod tests {
                 conductor_group: String::new(),
                 hardware_types: BTreeSet::new(),
                 address: String::new(),
+                settings: Default::default(),
             },
             online: true,
             since: Timestamp::default(),

@@ -1,6 +1,7 @@
 //! Folds rollout events. Nothing is validated here.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::machine::{Event, EventRecord, State};
 use crate::model::Timestamp;
@@ -17,7 +18,18 @@ impl State {
         if let Event::RolloutCreated { spec, plan } = &record.event {
             let (spec, plan) = ((**spec).clone().into_spec(), (**plan).clone());
             let rollout = Rollout::new(id, spec, plan, record.actor.clone(), record.at);
+            self.indexes.pending.extend(rollout.plan.nodes.iter().map(|node| (*node, id)));
             self.rollouts.insert(id, rollout);
+        }
+        if let Event::RolloutNodeBegun { node } | Event::RolloutNodeSkipped { node, .. } =
+            record.event
+        {
+            self.indexes.pending.remove(&node);
+        }
+        if matches!(&record.event, Event::RolloutStateChanged { standing } if standing.is_final()) {
+            for node in self.rollouts.get(&id).iter().flat_map(|it| &it.plan.nodes[it.begun..]) {
+                self.indexes.pending.remove(node);
+            }
         }
         if let Event::RolloutNodeBegun { node } = record.event {
             self.indexes.rolling.insert((node, id));
@@ -30,7 +42,7 @@ impl State {
         if let Some(rollout) = self.rollouts.get_mut(&id) {
             fold_request(rollout, &record.event);
             fold_progress(rollout, &record.event, record.at);
-            rollout.turns.iter_mut().for_each(|turns| fold_turns(turns, &record.event));
+            rollout.turns.iter_mut().for_each(|turns| fold_turns(turns, &record.event, record.at));
             rollout.version = record.sequence;
             rollout.updated_at = record.at;
         }
@@ -38,18 +50,28 @@ impl State {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "other events concern no turn")]
-fn fold_turns(turns: &mut Turns, event: &Event) {
+fn fold_turns(turns: &mut Turns, event: &Event, at: Timestamp) {
     match event {
-        Event::RolloutNodeWaiting { node } => drop(turns.waiting.insert(*node)),
-        Event::RolloutNodeReleased { node } => drop(turns.released.insert(*node)),
+        Event::RolloutNodeWaiting { node } => {
+            turns.waiting.insert(*node);
+            if let Some(seconds) = turns.schedule.options.release_within_seconds {
+                turns.release_by.insert(*node, at + Duration::from_secs(seconds.into()));
+            }
+        }
+        Event::RolloutNodeReleased { node } => {
+            turns.released.insert(*node);
+            turns.release_by.remove(node);
+        }
         Event::RolloutNodeDismissed { node, .. } => drop(turns.dismissed.insert(*node)),
         Event::RolloutNodeBegun { node } | Event::RolloutNodeSkipped { node, .. } => {
             turns.waiting.remove(node);
+            turns.release_by.remove(node);
             turns.unread.remove(node);
         }
         Event::RolloutNodeDrifted { node } => drop(turns.unread.remove(node)),
         Event::RolloutStateChanged { standing } if standing.is_final() => {
             turns.waiting.clear();
+            turns.release_by.clear();
             turns.unread.clear();
         }
         _ => {}

@@ -7,6 +7,7 @@ use crate::bmc::PowerState;
 use crate::firmware::FirmwareStep;
 use crate::firmware::baseline::{Baseline, Drift};
 use crate::machine::State;
+use crate::model::Timestamp;
 use crate::model::ids::{ConductorId, NodeId, RolloutId};
 use crate::node::Node;
 use crate::plan::queries::WaitingOn;
@@ -124,4 +125,43 @@ pub fn waiting_on(state: &State, rollout: &Rollout) -> Option<WaitingOn> {
     };
     let what = format!("node {}, which waits for {what}{others}", node.label());
     Some(WaitingOn { what, since, until })
+}
+
+/// A node's place in a rollout that has yet to finish it.
+#[derive(Debug, Clone, Copy)]
+pub struct Turn<'a> {
+    pub rollout: &'a Rollout,
+    /// `pending`, `waiting` for its release, `released` ahead of its start, or `running`.
+    pub state: &'static str,
+    /// The time at which a waiting node is released all the same.
+    pub release_by: Option<Timestamp>,
+}
+
+/// The node's turn, if one is running or to come.
+#[must_use]
+pub fn turn_of(state: &State, node: NodeId) -> Option<Turn<'_>> {
+    let Some(rollout) = state.indexes.pending.get(&node).and_then(|id| state.rollout(*id)) else {
+        let rollout = state.rollouts().find(|rollout| rollout.in_flight.contains(&node))?;
+        return Some(Turn { rollout, state: "running", release_by: None });
+    };
+    let (state, release_by) = match &rollout.turns {
+        Some(turns) if turns.awaits_release(node) => {
+            ("waiting", turns.release_by.get(&node).copied())
+        }
+        Some(turns) if turns.released.contains(&node) => ("released", None),
+        Some(_) | None => ("pending", None),
+    };
+    Some(Turn { rollout, state, release_by })
+}
+
+/// The nodes that have waited for their release for as long as their rollouts allow.
+#[must_use]
+pub fn overdue_releases(state: &State, now: Timestamp) -> Vec<(RolloutId, NodeId)> {
+    let mut overdue = Vec::new();
+    for rollout in state.rollouts() {
+        let deadlines = rollout.turns.iter().flat_map(|turns| &turns.release_by);
+        overdue
+            .extend(deadlines.filter(|(_, by)| **by <= now).map(|(node, _)| (rollout.id, *node)));
+    }
+    overdue
 }

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use imbl::OrdSet;
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::IN_FLIGHT_MAX;
-use crate::model::Invalid;
 use crate::model::ids::NodeId;
+use crate::model::{Invalid, Timestamp};
 use crate::node::Node;
 use crate::plan::cleaning::CLEAR_TPM;
 use crate::plan::template::TemplateSpec;
@@ -33,6 +33,9 @@ pub struct RolloutOptions {
     /// Whether each node's turn waits until a client releases it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub waits_for_release: bool,
+    /// The time after which a waiting node is released all the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release_within_seconds: Option<u32>,
 }
 
 /// A limit for each value of a key, such as one machine in each rack.
@@ -72,6 +75,10 @@ impl RolloutOptions {
         if let Some(it) = self.key_limits.iter().find(|it| !(1..=IN_FLIGHT_MAX).contains(&it.max)) {
             let reason = format!("needs a limit between 1 and {IN_FLIGHT_MAX}");
             return Err(Invalid::new("key_limits", &format!("{}={}", it.key, it.max), reason));
+        }
+        if let Some(seconds) = self.release_within_seconds.filter(|_| !self.waits_for_release) {
+            let reason = "needs wait_for_release";
+            return Err(Invalid::new("release_within_seconds", &seconds.to_string(), reason));
         }
         self.runbooks.iter().try_for_each(check_runbook)
     }
@@ -157,6 +164,9 @@ pub struct Turns {
     /// The pending nodes that wait for a reading of their firmware.
     #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
     pub unread: OrdSet<NodeId>,
+    /// The time at which each node that awaits its release gets it all the same.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub release_by: OrdMap<NodeId, Timestamp>,
 }
 
 impl Turns {
@@ -165,7 +175,14 @@ impl Turns {
     pub fn new(schedule: Arc<Schedule>) -> Self {
         let unread = schedule.unread.iter().copied().collect();
         let none = OrdSet::new;
-        Self { schedule, waiting: none(), released: none(), dismissed: none(), unread }
+        Self {
+            schedule,
+            waiting: none(),
+            released: none(),
+            dismissed: none(),
+            unread,
+            release_by: OrdMap::new(),
+        }
     }
 
     /// Whether the node's turn has come, and no client has released it yet.

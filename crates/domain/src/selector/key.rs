@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::firmware::baseline::Drift;
+use crate::fitness::Availability;
 use crate::identity::MachineHealth;
 use crate::model::Invalid;
 use crate::model::ids::{ChassisId, NodeId};
@@ -70,6 +71,12 @@ fields! {
     Failed = "failed",
     ObserveOnly = "observe_only",
     Drift = "drift",
+    Alert = "alert",
+    Availability = "availability",
+    Tenant = "tenant",
+    Gpus = "gpus",
+    Allocation = "allocation",
+    Group = "group",
 }
 
 impl Field {
@@ -109,6 +116,11 @@ impl Field {
                 use Fault::{Clean, Power, RescueAbort, Service};
                 one_of(&[Power, Clean, RescueAbort, Service].map(Fault::as_str))
             }
+            Self::Availability => one_of(&Availability::ALL.map(Availability::as_str)),
+            Self::Gpus => match value.parse::<u32>() {
+                Ok(count) => Ok(count.to_string()),
+                Err(_) => Err(Invalid::new("", value, "must be a number, such as 8")),
+            },
             Self::Drift => one_of(&Drift::ALL.map(Drift::as_str)),
             _ if self.is_boolean() => one_of(&["true", "false"]),
             _ => Ok(value.to_owned()),

@@ -47,6 +47,14 @@ impl Selector {
         self.mentions(flag)
             && own.all(|it| it.values.iter().any(|it| it == "true") != it.is_negated)
     }
+
+    /// Whether it asks for allocated nodes, in general or by their allocation or group.
+    #[must_use]
+    pub fn asks_for_allocated(&self) -> bool {
+        let keys = [Field::Allocation, Field::Group].map(NodeKey::Field);
+        self.asks_for(Field::Allocated)
+            || self.requirements.iter().any(|it| !it.is_negated && keys.contains(&it.key))
+    }
 }
 
 impl Requirement {

@@ -74,7 +74,7 @@ impl Impact {
     pub fn skips_allocated(self, selector: Option<&Selector>) -> bool {
         let mentions = |field| selector.is_some_and(|it| it.mentions(field));
         match self {
-            _ if selector.is_some_and(|it| it.asks_for(Field::Allocated)) => false,
+            _ if selector.is_some_and(Selector::asks_for_allocated) => false,
             Self::Reads | Self::None => false,
             Self::Withdraws | Self::Stops => {
                 selector.is_none() || mentions(Field::State) || mentions(Field::Allocated)
@@ -89,6 +89,13 @@ impl Impact {
         let includes_protected = selector.is_some_and(|it| it.asks_for(Field::Protected));
         let is_allocated = self.skips_allocated(selector) && node.allocation.is_some();
         let set_aside = state.set_aside(node, includes_protected).map(|it| it.0);
+        if self == Self::Deploys
+            && !is_allocated
+            && set_aside.is_none()
+            && state.unfit_by(node).is_some()
+        {
+            return Some(Cause::NodeUnfit);
+        }
         let stops = [Self::Stops, Self::Deploys].contains(&self);
         set_aside.filter(|_| stops).or_else(|| is_allocated.then_some(Cause::NodeAllocated))
     }
@@ -99,6 +106,8 @@ impl Impact {
 pub fn describe_skip(cause: &str) -> &'static str {
     if cause == Cause::NodeProtected.as_str() {
         "protected"
+    } else if cause == Cause::NodeUnfit.as_str() {
+        "unfit"
     } else if cause == Cause::SystemNotAdopted.as_str() {
         "not adopted"
     } else {

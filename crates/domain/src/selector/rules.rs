@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::firmware::baseline::Drift;
+use crate::inspection::Inventory;
 use crate::machine::State;
 use crate::node::Node;
 use crate::selector::matching::values_of;
@@ -19,7 +20,7 @@ impl State {
         requirement.holds(&node.spec.extra, |field| self.values_of_field(field, node))
     }
 
-    /// The node's values for a key. Only traits, and lists in `extra`, have several. An empty text
+    /// The node's values for a key. Only traits, alerts and lists in `extra`, have several. An empty text
     /// is no value.
     #[must_use]
     pub fn values_of<'a>(&self, key: &NodeKey, node: &'a Node) -> Vec<Cow<'a, str>> {
@@ -37,6 +38,17 @@ impl State {
             Field::Conductor => return displayed(self.owner(node)),
             Field::ParentNode => return displayed(spec.parent_node),
             Field::Chassis => return displayed(spec.chassis),
+            Field::Alert => return node.machine.alerts.keys().map(Cow::from).collect(),
+            Field::Gpus => return displayed(node.inventory.as_deref().map(Inventory::gpu_count)),
+            Field::Allocation => {
+                return displayed(node.allocation.map(|id| self.allocation_label(id)));
+            }
+            Field::Group => {
+                let membership = node.allocation.and_then(|id| self.membership(id));
+                return displayed(membership.map(|membership| &membership.group));
+            }
+            Field::Availability => self.availability(node).as_str(),
+            Field::Tenant => spec.tenant(),
             Field::State => node.provision.state.as_str(),
             Field::Name => node.name.as_ref().map_or("", |it| it.as_str()),
             Field::Driver => &spec.driver,
@@ -46,7 +58,7 @@ impl State {
             Field::Lessee => &spec.lessee,
             Field::Shard => &spec.shard,
             Field::Fault => node.fault.map_or("", |it| it.as_str()),
-            Field::Health => node.machine.health.map_or("", |it| it.as_str()),
+            Field::Health => node.health().map_or("", |it| it.as_str()),
             Field::Drift => self.drift(node).map_or("", Drift::as_str),
             Field::Maintenance => flag(node.maintenance.is_some()),
             Field::Protected => flag(spec.protected.is_some()),

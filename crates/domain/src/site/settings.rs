@@ -173,7 +173,7 @@ settings! {
     OBSERVE_ONLY<bool>: "observe_only" = "false", Kind::Boolean;
     /// Whether a flapping BMC's reading is recorded only once it is stable.
     DAMP_FLAPPING<bool>: "damp_flapping_bmcs" = "true", Kind::Boolean;
-    /// Whether allocations skip the nodes whose BMC last reported critical health.
+    /// Whether a critical alert keeps a node from allocations and bulk deployments.
     EXCLUDE_CRITICAL<bool>: "allocations.exclude_critical_health" = "true", Kind::Boolean;
     /// The hardware type of nodes that are created for unknown machines.
     DISCOVERY_DRIVER<String>: "discovery_driver" = OFF, Kind::Driver;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bessemer_domain::allocation::{AllocationOutcome, AllocationSpec, GroupRequest};
+use bessemer_domain::allocation::{AddressRange, AllocationOutcome, AllocationSpec, GroupRequest};
 use bessemer_domain::identity::MachineHealth;
 use bessemer_domain::model::ids::{AllocationId, ConductorId, NodeId, NodeName};
 use bessemer_domain::node::{FieldChange, NodeSpec};
@@ -20,12 +20,12 @@ use crate::{rollouts, shared_bmc};
 
 const DAY: Duration = Duration::from_hours(24);
 
-fn node(number: usize) -> NodeId {
+pub(crate) fn node(number: usize) -> NodeId {
     Uuid::from_u128(0x100 + number as u128).into()
 }
 
 /// One available node for each letter, which is its rack. Racks `a` and `b` are in room 1.
-fn fleet(racks: &str) -> World {
+pub(crate) fn fleet(racks: &str) -> World {
     let mut world = World::new();
     for (number, rack) in racks.chars().enumerate() {
         let extra = json!({
@@ -71,6 +71,10 @@ pub(crate) fn request(world: &World, count: u64, options: &str) -> CommandBody {
             "same" => request.placement.same = Some(value.parse().unwrap()),
             "spread" => request.placement.spread = Some(value.parse().unwrap()),
             "max" => request.placement.max_per_value = Some(value.parse().unwrap()),
+            "addresses" => {
+                let range = AddressRange::try_new(value, "10.1.0.1", &[], String::new());
+                request.addresses = Some(range.unwrap());
+            }
             "ttl" => request.ttl_seconds = Some(value.parse().unwrap()),
             _ => panic!("{key}"),
         }
@@ -79,7 +83,7 @@ pub(crate) fn request(world: &World, count: u64, options: &str) -> CommandBody {
 }
 
 /// The sorted racks of the new nodes, or `CONDITION leaves COUNT`, or another error.
-fn allocate(world: &mut World, count: u64, options: &str) -> String {
+pub(crate) fn allocate(world: &mut World, count: u64, options: &str) -> String {
     let before = all(world);
     if let Err(rejection) = world.send(request(world, count, options)) {
         assert_eq!(all(world), before);
@@ -210,6 +214,7 @@ fn critical_health_excludes_a_node_unless_the_setting_is_off() {
         conductor: ConductorId::try_new("c1").unwrap(),
         incarnation: Uuid::from_u128(1).into(),
         health: MachineHealth::Critical,
+        cause: None,
     });
     let values = [("allocations.exclude_critical_health".into(), Some("false".into()))].into();
     world.expect(CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] });

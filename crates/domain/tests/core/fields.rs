@@ -49,7 +49,8 @@ fn protected_node_rejects_undeploy_rebuild_and_delete() {
 fn retired_node_is_not_offered_again() {
     let mut world = World::available();
     let retire = || vec![FieldChange::Retired(true), FieldChange::RetiredReason("old".to_owned())];
-    assert_eq!(refused_field(update(&mut world, retire())), "spec.retired");
+    update(&mut world, retire()).unwrap();
+    assert_eq!(world.node().provision.state, ProvisionState::Manageable);
 
     let mut world = World::active(deployment());
     update(&mut world, retire()).unwrap();

@@ -333,13 +333,13 @@ fn time_with_an_earlier_owners_system_stays_hidden_after_the_undeploy() {
 
 #[test]
 fn allocation_of_an_unowned_node_ends_when_another_project_gets_it() {
-    for (owner, is_kept) in [("blue", true), ("red", false)] {
+    for (lessee, is_kept) in [("blue", true), ("red", false)] {
         let mut world = World::available();
         world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
         world.expect(allocation_by_blue(1));
         assert!(world.node().allocation.is_some());
-        world.update(FieldChange::Owner(owner.to_owned())).unwrap();
-        assert_eq!(world.node().allocation.is_some(), is_kept, "{owner}");
+        world.update(FieldChange::Lessee(lessee.to_owned())).unwrap();
+        assert_eq!(world.node().allocation.is_some(), is_kept, "{lessee}");
     }
 }
 

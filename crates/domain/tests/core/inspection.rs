@@ -39,6 +39,7 @@ pub(crate) fn big() -> InspectionRuleSpec {
         negated: false,
         value: json!(64_u64 << 30),
         multiple: Multiple::Any,
+        filter: Default::default(),
     };
     let set = action(ActionOperation::Set, "resource_class", json!("big"));
     rule("big", vec![condition], vec![set])
@@ -66,6 +67,7 @@ fn rules_see_changes_of_hooks_and_earlier_rules() {
         negated: false,
         value: json!("big"),
         multiple: Multiple::Any,
+        filter: Default::default(),
     };
     let rules = [
         rule(

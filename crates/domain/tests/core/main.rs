@@ -18,7 +18,9 @@ mod erasure;
 mod extended_deployments;
 mod fields;
 mod firmware;
+mod fitness;
 mod frozen;
+mod members;
 
 mod generated;
 mod grants;

@@ -44,7 +44,9 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 55] = [
+pub(crate) const SCENARIOS: [Scenario; 57] = [
+    ("fitness", crate::fitness::scenario),
+    ("members", crate::members::scenario),
     ("declared_systems", crate::orders::declared_systems::scenario),
     ("left_systems", crate::orders::left_systems::scenario),
     ("resealed_requests", crate::orders::config_drives::scenario),
@@ -674,6 +676,7 @@ fn reported_by_bmc() -> World {
         conductor: ConductorId::try_new("c1").unwrap(),
         incarnation: Incarnation::new(Uuid::from_u128(1)),
         health: MachineHealth::Critical,
+        cause: None,
     });
     world.verb(Action::Manage).unwrap();
     world.verb(Action::Clean(vec![Step::DeleteVolumes])).unwrap();

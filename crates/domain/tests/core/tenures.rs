@@ -141,6 +141,8 @@ fn automatic_lease_ends_when_the_instance_names_another_project() {
     start_instance(&mut world, "red");
     world.update(info("project_id", "blue")).unwrap();
     assert_eq!(world.node().spec.lessee, "");
+    let refused = world.verb(Action::Rebuild(DeployOrder::repeat())).unwrap_err();
+    assert!(refused.to_string().contains("earlier tenant's data"), "{refused}");
 }
 
 #[test]

@@ -167,6 +167,7 @@ impl World {
                 conductor_group: String::new(),
                 hardware_types: hardware_types.iter().map(|it| (*it).to_owned()).collect(),
                 address: format!("http://{name}"),
+                settings: Default::default(),
             }),
         });
     }

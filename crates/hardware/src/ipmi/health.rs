@@ -101,6 +101,7 @@ pub(super) async fn read(tool: &Tool) -> Result<HealthReport, HardwareError> {
         .collect();
     Ok(HealthReport {
         health: sensors.iter().filter_map(|sensor| sensor.health).max(),
+        faulty_parts: Vec::new(),
         sensors,
         log,
     })

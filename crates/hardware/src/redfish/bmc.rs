@@ -17,9 +17,9 @@ use super::{
 use crate::bmc::Outcome;
 use crate::{
     Bmc, BootDevice, BootMode, Disk, FenceCheck, Firmware, FirmwareChange, FirmwareFile,
-    HardwareError, HealthReport, Indicator, Inventory, PendingSettings, SerialConsole, StagedTask,
-    Subscriptions, Summary, SystemInfo, Traces, Update, UpdateRules, Upkeep, Volume, WantedVolume,
-    Written,
+    HardwareError, Health, HealthReport, Indicator, Inventory, Module, PendingSettings,
+    SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Traces, Update, UpdateRules,
+    Upkeep, Volume, WantedVolume, Written,
 };
 
 impl Machine {
@@ -285,7 +285,37 @@ impl Bmc for Machine {
     }
 
     fn health(&self) -> Outcome<'_, HealthReport> {
-        async { health::read(&self.service, &self.system().await?).await }.boxed()
+        async {
+            let system = self.system().await?;
+            let report =
+                health::of_systems(&self.service, &system, &self.baseboards(&system).await?)
+                    .await?;
+            health::with_details(&self.service, &system, report).await
+        }
+        .boxed()
+    }
+
+    fn brief_health(&self) -> Outcome<'_, HealthReport> {
+        async {
+            let system = self.system().await?;
+            let report =
+                health::of_systems(&self.service, &system, &self.baseboards(&system).await?)
+                    .await?;
+            if report.health <= Some(Health::Ok) {
+                return Ok(report);
+            }
+            // The health counts even if the BMC fails to explain it.
+            Ok(health::with_details(&self.service, &system, report.clone()).await.unwrap_or(report))
+        }
+        .boxed()
+    }
+
+    fn modules(&self) -> Outcome<'_, Vec<Module>> {
+        async {
+            let system = self.system().await?;
+            inventory::modules(&self.service, &system, &self.baseboards(&system).await?).await
+        }
+        .boxed()
     }
 
     fn update_firmware<'a>(

@@ -36,14 +36,35 @@ pub(super) fn overall(system: &Resource) -> Option<Health> {
     health(&system.body["Status"]["HealthRollup"]).max(health(&system.body["Status"]["Health"]))
 }
 
-pub(super) async fn read(
+/// The health of a system and its GPU baseboards, without sensors and log.
+pub(super) async fn of_systems(
     service: &Service,
     system: &Resource,
+    baseboards: &[Resource],
+) -> Result<HealthReport, HardwareError> {
+    let mut report = HealthReport { health: overall(system), ..HealthReport::default() };
+    for baseboard in baseboards {
+        let processors = service.members(baseboard, "/Processors").await?;
+        for part in processors.iter().chain([baseboard]).filter(|part| !part.is_absent()) {
+            if let Some(health) = overall(part).filter(|health| *health != Health::Ok) {
+                report.health = report.health.max(Some(health));
+                report.faulty_parts.push((part.id().to_owned(), health));
+            }
+        }
+    }
+    Ok(report)
+}
+
+/// Adds the sensors and the log.
+pub(super) async fn with_details(
+    service: &Service,
+    system: &Resource,
+    report: HealthReport,
 ) -> Result<HealthReport, HardwareError> {
     Ok(HealthReport {
-        health: overall(system),
         sensors: sensors(service, system).await?,
         log: log(service, system).await?,
+        ..report
     })
 }
 

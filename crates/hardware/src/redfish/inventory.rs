@@ -7,7 +7,7 @@ use super::resource::{Resource, label};
 use super::service::Service;
 use super::{health, storage};
 use crate::profile::Profile;
-use crate::{Disk, HardwareError, Interface, Inventory, Summary};
+use crate::{Disk, HardwareError, Interface, Inventory, Module, Summary};
 
 pub(super) async fn summary(
     service: &Service,
@@ -40,6 +40,37 @@ async fn processors(service: &Service, system: &Resource) -> Result<Vec<Resource
     processors
         .retain(|it| !it.is_absent() && ["", "CPU"].contains(&it.label("/ProcessorType").as_str()));
     Ok(processors)
+}
+
+/// A baseboard's memory is part of its GPUs.
+pub(super) async fn modules(
+    service: &Service,
+    system: &Resource,
+    baseboards: &[Resource],
+) -> Result<Vec<Module>, HardwareError> {
+    let module = |kind, part: &Resource, model| Module {
+        kind,
+        slot: part.id().to_owned(),
+        model,
+        serial: part.label("/SerialNumber"),
+    };
+    let mut modules = Vec::new();
+    for holder in [system].into_iter().chain(baseboards) {
+        for part in
+            service.members(holder, "/Processors").await?.iter().filter(|it| !it.is_absent())
+        {
+            let kind = match part.label("/ProcessorType").as_str() {
+                "" | "CPU" => "cpu",
+                "GPU" => "gpu",
+                _ => "other",
+            };
+            modules.push(module(kind, part, model(part)));
+        }
+    }
+    for part in service.members(system, "/Memory").await?.iter().filter(|it| !it.is_absent()) {
+        modules.push(module("memory", part, part.label("/PartNumber")));
+    }
+    Ok(modules)
 }
 
 fn architecture(processor: &Resource) -> Option<&'static str> {

@@ -30,6 +30,8 @@ pub(super) struct SystemLayout {
     pub(super) profile: Option<&'static Profile>,
     /// The paths of the virtual drives. Empty if they are not known.
     pub(super) drives: Vec<String>,
+    /// The paths of the GPU baseboards, once the systems have been listed.
+    pub(super) baseboards: Option<Vec<String>>,
 }
 
 impl Layout {

@@ -183,7 +183,8 @@ impl Machine {
     }
 
     async fn probe_sensors(&self, system: &Resource) -> Result<String, HardwareError> {
-        let count = health::read(&self.service, system).await?.sensors.len();
+        let count =
+            health::with_details(&self.service, system, Default::default()).await?.sensors.len();
         if count == 0 {
             Err(system.request.failed("the BMC reports no sensor", false))
         } else {

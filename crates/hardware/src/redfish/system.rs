@@ -76,6 +76,24 @@ impl Machine {
         Ok(profile)
     }
 
+    /// The systems that hold this one's GPUs. NVIDIA's trays list them beside the host.
+    pub(super) async fn baseboards(
+        &self,
+        system: &Resource,
+    ) -> Result<Vec<Resource>, HardwareError> {
+        let known = self.service.memory.lock().layout.of(system).baseboards.clone();
+        let paths = match known {
+            Some(paths) => paths,
+            None => {
+                let (_, mut paths) = self.listed_systems().await?;
+                paths.retain(|path| path.contains("/HGX_Baseboard") && *path != system.path);
+                self.service.memory.lock().layout.of(system).baseboards = Some(paths.clone());
+                paths
+            }
+        };
+        self.service.each(&paths).await
+    }
+
     async fn listed_systems(&self) -> Result<(Request, Vec<String>), HardwareError> {
         let root = self.service.root().await?;
         let systems = self.service.get(root.link("/Systems")?.unwrap_or(SYSTEMS_DEFAULT)).await?;

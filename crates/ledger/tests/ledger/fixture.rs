@@ -33,6 +33,7 @@ pub(crate) fn register_conductor() -> Command {
             conductor_group: String::new(),
             hardware_types: BTreeSet::from(["fake".to_owned()]),
             address: "127.0.0.1:1".to_owned(),
+            settings: Default::default(),
         }),
     })
 }

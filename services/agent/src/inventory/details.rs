@@ -41,6 +41,7 @@ pub(super) fn read(cpu_info: &str) -> InventoryDetails {
         pci_devices: topology::pci_devices(Path::new("/sys/bus/pci/devices")),
         numa_nodes: topology::numa_nodes(Path::new("/sys/devices/system/node")),
         is_from_bmc: false,
+        modules: Vec::new(),
     }
 }
 

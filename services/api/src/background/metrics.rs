@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bessemer_domain::firmware::baseline::Drift;
+use bessemer_domain::fitness::Availability;
+use bessemer_domain::fitness::queries::{count_by, usual_keys};
 use bessemer_domain::node::ProvisionState;
 use bessemer_domain::rollout::Standing;
 use bessemer_domain::{State, plan};
 use bessemer_ledger::Status;
-use bessemer_runtime::monitor::Monitor;
+use bessemer_runtime::monitor::{Monitor, label};
+use bessemer_wire::redact;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -35,6 +38,7 @@ struct ScrapedGauges {
     member_lag: Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>,
     nodes: Family<Labels<1>, Gauge>,
     drift: Family<Labels<1>, Gauge>,
+    availability: Family<[(&'static str, String); 4], Gauge>,
     maintenance: Gauge,
     failed: Gauge,
     waiting: Gauge,
@@ -99,6 +103,11 @@ impl ScrapedGauges {
         );
         r.register("nodes", "Nodes in each provision state", self.nodes.clone());
         r.register("nodes_by_drift", "Nodes with a baseline, by drift", self.drift.clone());
+        r.register(
+            "nodes_by_availability",
+            "Free, leased, unfit and other nodes, by class, rack and tenant",
+            self.availability.clone(),
+        );
         r.register("nodes_in_maintenance", "Nodes in maintenance", self.maintenance.clone());
         r.register("nodes_failed", "Nodes that have failed, in any state", self.failed.clone());
         r.register("nodes_waiting", "Nodes that wait for something", self.waiting.clone());
@@ -136,6 +145,22 @@ impl ScrapedGauges {
         }
     }
 
+    fn count_availability(&self, state: &State) {
+        self.availability.clear();
+        for (values, counts) in count_by(state, state.nodes(), &usual_keys()) {
+            let [class, rack, tenant] = [0, 1, 2].map(|index| label(&redact::text(&values[index])));
+            for (kind, count) in Availability::ALL.into_iter().zip(counts) {
+                let labels = [
+                    ("availability", kind.as_str().to_owned()),
+                    ("resource_class", class.clone()),
+                    ("rack", rack.clone()),
+                    ("tenant", tenant.clone()),
+                ];
+                self.availability.get_or_create(&labels).inc_by(count.into());
+            }
+        }
+    }
+
     fn state(&self, state: &State) {
         self.revision.set(state.tip().revision.0);
         let now = now();
@@ -164,6 +189,7 @@ impl ScrapedGauges {
             let count = drifts.iter().map(|it| i64::from(*it == drift)).sum();
             self.drift.get_or_create(&[("drift", drift.as_str())]).set(count);
         }
+        self.count_availability(state);
         self.maintenance.set(maintenance);
         self.failed.set(state.nodes().map(|node| i64::from(node.has_failed())).sum());
         self.waiting.set(waiting);

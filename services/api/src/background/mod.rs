@@ -9,6 +9,7 @@ pub(crate) mod hosts;
 pub(crate) mod images;
 pub(crate) mod metrics;
 pub(crate) mod readings;
+pub(crate) mod releases;
 pub(crate) mod retention;
 pub(crate) mod return_guard;
 pub(crate) mod sealing;

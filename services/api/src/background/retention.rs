@@ -115,6 +115,7 @@ mod tests {
             conductor_group: String::new(),
             hardware_types: ["fake".to_owned()].into(),
             address: "127.0.0.1:1".to_owned(),
+            settings: Default::default(),
         });
         let conductor = Subject::Conductor(ConductorId::try_new("c").unwrap());
         let registered = Event::ConductorRegistered { registration };

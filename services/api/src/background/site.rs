@@ -17,10 +17,6 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Where the members' files disagree at an upgrade, the leader's values stay in force.
 const FOLLOWER_DELAY: Duration = Duration::from_secs(2);
 
-/// One member's file must not make the others delete events, enroll machines or send traces.
-const LOCAL_KEYS: [&str; 3] =
-    [settings::EVENT_RETENTION.name, settings::DISCOVERY_DRIVER.name, settings::OTLP_ENDPOINT.name];
-
 pub(crate) async fn follow(api: Arc<Api>) {
     let mut applied = api.ledger.applied();
     loop {
@@ -70,18 +66,9 @@ async fn report(api: &Api, with_settings: bool) -> Result<(), RequestError> {
     let changes = || {
         let member = api.config.member_id;
         let members = api.member_ids();
-        let mut values = api.file_settings.clone();
-        values.retain(|key, _| !LOCAL_KEYS.contains(&key.as_str()));
-        let mut changes = vec![SiteCommand::ReportTokens {
-            member,
-            tokens: api.file_tokens(),
-            members: members.clone(),
-        }];
-        changes.extend(with_settings.then_some(SiteCommand::ReportSettings {
-            member,
-            values,
-            members,
-        }));
+        let mut changes =
+            vec![SiteCommand::ReportTokens { member, tokens: api.file_tokens(), members }];
+        changes.extend(with_settings.then(|| api.report_of_settings()));
         changes.retain(|change| api.site().is_changed_by(change, now()));
         changes
     };

@@ -98,6 +98,7 @@ fn routes() -> Vec<Route<Arc<Dashboard>>> {
         GET "/rollouts/{rollout}" Read => rollout::one;
         GET "/rollouts/{rollout}/live" Read => rollout::one_live;
         POST "/rollouts/{rollout}/{action}" Operate => rollout::act;
+        POST "/rollouts/{rollout}/nodes/{node}/{action}" Operate => rollout::act_on_node;
         GET "/firmware" Read => firmware::page;
         GET "/images" Read => image::page;
         GET "/images/add" Operate => add_image::form;

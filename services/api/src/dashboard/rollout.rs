@@ -7,7 +7,8 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use bessemer_access::Who;
-use bessemer_proto::v1;
+use bessemer_domain::RequestError;
+use bessemer_proto::{message, v1};
 use bessemer_wire::rollout;
 use futures::FutureExt;
 use maud::{Markup, html};
@@ -89,11 +90,36 @@ pub(super) async fn act(
         "abort" => api.abort_rollout(&requester, steer).await,
         _ => return Err(Problem::not_found("unknown action")),
     };
-    match steered {
-        Ok(_) => Ok(Redirect::to(&format!("/rollouts/{reference}")).into_response()),
+    after_action(&dashboard, &who, &reference, steered.map(drop))
+}
+
+/// `POST /rollouts/{rollout}/nodes/{node}/{action}`: releases or skips one node, likewise.
+pub(super) async fn act_on_node(
+    State(dashboard): Shared,
+    Extension(who): Extension<Who>,
+    Path((reference, node, action)): Path<(String, String, String)>,
+) -> Result<Response, Problem> {
+    let request = message!(v1::RolloutNodeRequest { rollout: reference.clone(), node });
+    let (api, requester) = (&dashboard.api, Requester::new(who.clone()));
+    let result = match action.as_str() {
+        "release" => api.release_rollout_node(&requester, request).await,
+        "skip" => api.skip_rollout_node(&requester, request).await,
+        _ => return Err(Problem::not_found("unknown action")),
+    };
+    after_action(&dashboard, &who, &reference, result.map(drop))
+}
+
+fn after_action(
+    dashboard: &Dashboard,
+    who: &Who,
+    reference: &str,
+    result: Result<(), RequestError>,
+) -> Result<Response, Problem> {
+    match result {
+        Ok(()) => Ok(Redirect::to(&format!("/rollouts/{reference}")).into_response()),
         Err(failure) => {
             let problem = Problem::from(failure);
-            let page = shown(&dashboard, &who, &reference, Some(&problem))?;
+            let page = shown(dashboard, who, reference, Some(&problem))?;
             Ok((problem.status(), page).into_response())
         }
     }
@@ -212,7 +238,7 @@ fn sections(rollout: &v1::Rollout, may_act: bool) -> Vec<Section> {
     vec![
         Section::new("head", head(rollout, &status, may_act)),
         Section::new("facts", summary(rollout, &status)),
-        Section::new("nodes", nodes(&status)),
+        Section::new("nodes", nodes(&metadata(rollout).id, &status, may_act)),
     ]
 }
 
@@ -239,7 +265,7 @@ fn head(rollout: &v1::Rollout, status: &v1::RolloutStatus, may_act: bool) -> Mar
         @if !status.reason.is_empty() { div.panel.problem { p { b { "Stopped: " } (status.reason) } } }
         @for warning in &status.warnings { p.note { "Warning: " (warning) } }
         @if let Some(wait) = &status.waiting_on {
-            section.panel.waiting { h2 { "Waiting for " (wait.what) } p.note { "for " (layout::lasting(wait.since.as_ref())) } }
+            section.panel.waiting { h2 { "Waiting for " (layout::with_code(&wait.what)) } p.note { "for " (layout::lasting(wait.since.as_ref())) } }
         }
     }
 }
@@ -268,7 +294,7 @@ fn summary(rollout: &v1::Rollout, status: &v1::RolloutStatus) -> Markup {
     }
 }
 
-fn nodes(status: &v1::RolloutStatus) -> Markup {
+fn nodes(id: &str, status: &v1::RolloutStatus, may_act: bool) -> Markup {
     // Failures first, because they need attention.
     let order = [
         "failed",
@@ -282,15 +308,23 @@ fn nodes(status: &v1::RolloutStatus) -> Markup {
     ];
     let mut nodes: Vec<_> = status.nodes.iter().collect();
     nodes.sort_by_key(|node| order.iter().position(|state| *state == node.state));
+    let has_buttons = may_act && nodes.iter().any(|node| node.state == "waiting");
     html! {
         section.panel {
             h2 { "Nodes" }
             div.scroll tabindex="0" { table {
-                thead { tr { th { "Node" } th { "State" } th { "Why" } } }
+                thead { tr { th { "Node" } th { "State" } th { "Why" } @if has_buttons { th.right { "Action" } } } }
                 tbody { @for node in nodes.iter().take(SHOWN_MAX) { tr {
                     td { a href=(format!("/nodes/{}", node.node_id)) { @if node.name.is_empty() { (node.node_id) } @else { (node.name) } } }
                     td { (node_chip(&node.state)) }
                     td { (node.reason) }
+                    @if has_buttons { td.right.nowrap { @if node.state == "waiting" {
+                        @for (action, title) in [("release", "Release"), ("skip", "Skip")] {
+                            form method="post" action=(format!("/rollouts/{id}/nodes/{}/{action}", node.node_id)) {
+                                button type="submit" aria-label={ (title) " " (node.name) } { (title) }
+                            }
+                        }
+                    } } }
                 } } }
             } }
             @if nodes.len() > SHOWN_MAX { p.note { "The first " (SHOWN_MAX) " of " (layout::grouped(nodes.len() as u64)) "; bessemer rollout status -o wide lists all." } }
@@ -300,7 +334,7 @@ fn nodes(status: &v1::RolloutStatus) -> Markup {
 
 fn node_chip(state: &str) -> Markup {
     let class = match state {
-        "deploying" | "running" | "checking" => "chip busy",
+        "deploying" | "running" | "checking" | "waiting" => "chip busy",
         "failed" => "chip failed",
         "succeeded" => "chip active",
         _ => "chip",

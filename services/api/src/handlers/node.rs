@@ -230,6 +230,20 @@ impl Api {
         self.set_management(requester, caller, &request.node, request.version, change).await
     }
 
+    pub(crate) async fn set_node_alert(
+        &self,
+        requester: &Requester,
+        request: v1::SetNodeAlertRequest,
+    ) -> Result<v1::Node, RequestError> {
+        let (caller, request) = requester.identify("set_node_alert", request)?;
+        let body = |_: &State, node| {
+            let alert = bessemer_wire::fitness::alert_from_proto(&request)?;
+            Ok(CommandBody::SetAlert { node, source: request.source.clone(), alert })
+        };
+        let node = self.mutate(caller, &request.node, Freshness::Any, body).await?;
+        self.committed_node(requester, node)
+    }
+
     pub(crate) async fn set_node_maintenance(
         &self,
         requester: &Requester,

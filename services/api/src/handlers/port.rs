@@ -33,6 +33,7 @@ pub(crate) const PORTS: Kind<PortSpec, v1::Port> = Kind {
 fn message_for(project: Option<&str>, state: &State, port: &Port) -> Option<v1::Port> {
     let node = state.node(port.spec.node).filter(|it| is_seen(project, it))?;
     let mut message = port::to_proto(port);
+    message.node_name = node.name.as_ref().map(ToString::to_string).unwrap_or_default();
     if let Cow::Owned(extra) = View::new(project, state, node).extra_of(port) {
         message.spec.get_or_insert_default().extra = Some(json::stored_to_proto(&extra));
     }

@@ -236,6 +236,7 @@ fn condition(given: &Value) -> Result<v1::InspectionCondition, Fault> {
         wrong("whose `args` do not begin with a path such as {inventory[cpu][count]}")
     })?;
     Ok(v1::InspectionCondition {
+        filter: None,
         field: path_in(path)?,
         value: (!value.is_null()).then(|| wire_json::value_to_proto(value)),
         multiple: given["multiple"].as_str().unwrap_or_default().to_owned(),

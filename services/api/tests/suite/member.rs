@@ -132,6 +132,7 @@ impl Running {
             conductor_group: String::new(),
             hardware_types: hardware_types.iter().map(|&it| it.to_owned()).collect(),
             address: CONDUCTOR_ADDRESS.to_owned(),
+            settings: Default::default(),
         };
         let conductor = ConductorId::try_new(CONDUCTOR).unwrap();
         let registration = Box::new(registration);

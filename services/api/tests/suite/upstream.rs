@@ -76,6 +76,7 @@ async fn failed_conductor_is_not_blamed_on_the_member() {
             conductor_group: String::new(),
             hardware_types: ["fake".to_owned()].into(),
             address: url.clone(),
+            settings: Default::default(),
         });
         let conductor = ConductorId::try_new("c").unwrap();
         api.command(CommandBody::RegisterConductor { conductor, registration }).await.unwrap();

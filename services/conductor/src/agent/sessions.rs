@@ -73,7 +73,10 @@ pub(crate) type Updates = watch::Receiver<Option<TaskUpdate>>;
 /// The interface through which steps use agents.
 #[tonic::async_trait]
 pub(crate) trait Agents: Send + Sync {
-    /// Waits for a session of the agent that is bound to the node.
+    /// The session of the agent that is bound to the node, if it has one now.
+    fn current(&self, node: NodeId) -> Option<Session>;
+
+    /// Waits for that session.
     async fn connected(&self, node: NodeId) -> Session;
 
     /// Starts a task, or attaches to it if the agent has it already. Returns `None` if the session
@@ -378,10 +381,14 @@ impl Sessions {
 
 #[tonic::async_trait]
 impl Agents for Sessions {
+    fn current(&self, node: NodeId) -> Option<Session> {
+        self.get(node).filter(|session| self.is_bound(node, session))
+    }
+
     async fn connected(&self, node: NodeId) -> Session {
         let mut arrived = self.arrived.subscribe();
         loop {
-            if let Some(session) = self.get(node).filter(|session| self.is_bound(node, session)) {
+            if let Some(session) = self.current(node) {
                 return session;
             }
             if arrived.changed().await.is_err() {

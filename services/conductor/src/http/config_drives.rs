@@ -115,7 +115,14 @@ pub(crate) fn config_drive_files(
     let deployment = node.deployment.as_ref()?;
     let drive =
         opened_drive(keys, deployment.spec.config_drive.as_ref()?).map_err(DriveError::from);
-    let files = drive.and_then(|drive| files_of(&node.label(), deployment.id, &drive));
+    let files = drive.and_then(|mut drive| {
+        if let Some(member) = &deployment.member
+            && drive.network_data.as_ref().is_none_or(JsonMap::is_empty)
+        {
+            drive.network_data.clone_from(&member.network_data);
+        }
+        files_of(&node.host_name(), deployment.id, &drive)
+    });
     Some(files.and_then(|mut files| {
         if !report_urls.is_empty() && node.asks_for_boot_report() {
             boot_report::add_to(&mut files, report_urls)?;
@@ -125,7 +132,7 @@ pub(crate) fn config_drive_files(
 }
 
 /// A complete volume keeps its files as they are, unless its metadata lacks the `uuid` that
-/// cloud-init requires.
+/// cloud-init requires. Without network data, it gets that of its allocation.
 fn files_of(label: &str, deployment: CommandId, drive: &ConfigDrive) -> Result<Files, DriveError> {
     let mut given = Files::new();
     for file in &drive.files {
@@ -151,6 +158,16 @@ fn files_of(label: &str, deployment: CommandId, drive: &ConfigDrive) -> Result<F
     if !meta_data.contains_key("uuid") {
         let completed = Value::Object(with_identity(meta_data, label, deployment));
         given.insert(META_DATA.to_owned(), completed.to_string().into_bytes().into());
+    }
+    if let Some(network_data) = drive.network_data.as_ref().filter(|data| !data.is_empty()) {
+        // cloud-init reads the newest dated version that the volume has.
+        let folders = given.keys().filter_map(|path| path.strip_suffix("meta_data.json"));
+        let paths: Vec<_> = folders.map(|folder| format!("{folder}network_data.json")).collect();
+        if paths.iter().all(|path| !given.contains_key(path)) {
+            let content: Arc<[u8]> =
+                Value::from(network_data.clone()).to_string().into_bytes().into();
+            given.extend(paths.into_iter().map(|path| (path, Arc::clone(&content))));
+        }
     }
     Ok(given)
 }
@@ -185,5 +202,25 @@ mod tests {
         let drive = ConfigDrive { files: vec![file], ..ConfigDrive::default() };
         let files = files_of("n", CommandId::new(uuid::Uuid::nil()), &drive).unwrap();
         assert_eq!(&*files["openstack/2012-08-10/vendor_data2.json"], b"{}");
+    }
+
+    #[test]
+    fn whole_volume_gets_network_data_only_if_it_has_none() {
+        let network_data = "openstack/latest/network_data.json";
+        for (paths, expected) in
+            [(&[META_DATA][..], r#"{"links":[]}"#), (&[META_DATA, network_data], "{}")]
+        {
+            let file = bessemer_domain::deployment::ConfigDriveFile {
+                paths: paths.iter().map(ToString::to_string).collect(),
+                file_content: BASE64.encode("{}"),
+            };
+            let drive = ConfigDrive {
+                files: vec![file],
+                network_data: serde_json::from_str(r#"{"links": []}"#).unwrap(),
+                ..ConfigDrive::default()
+            };
+            let files = files_of("n", CommandId::new(uuid::Uuid::nil()), &drive).unwrap();
+            assert_eq!(&*files[network_data], expected.as_bytes());
+        }
     }
 }

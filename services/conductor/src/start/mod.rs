@@ -252,6 +252,7 @@ fn assemble(
     handle.spawn(site.run());
     let images: Arc<dyn Images> = images;
 
+    let settings = config.site_settings();
     let deploy_iso = listeners.deploy_iso(config.redfish.deploy_iso.clone());
     let boot_media = Arc::new(BootMedia::new(Arc::clone(&images), ramdisk.clone()));
     let ramdisks = boot_files(&config, deploy_iso.is_some(), ramdisk.as_ref(), &boot_media);
@@ -262,6 +263,7 @@ fn assemble(
         conductor_group: config.conductor_group,
         hardware_types: hardware.names().map(str::to_owned).collect(),
         address: listeners.advertised(config.advertised_address),
+        settings,
     };
     let boots = Boots::new(Arc::clone(&members), registration.address.clone());
     handle.tasks.spawn(hardware.end_sessions(handle.stop.clone()));

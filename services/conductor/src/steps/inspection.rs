@@ -1,14 +1,17 @@
 //! Inspection: collects data from the BMC and the agent, and applies hooks and inspection rules.
 
+use std::time::Duration;
+
 use bessemer_domain::Reason;
 use bessemer_domain::firmware::Firmware;
 use bessemer_domain::inspection::queries::plugin_data;
 use bessemer_domain::inspection::{
-    InterfaceDetails, Inventory, InventoryDetails, NetworkInterface, findings_with,
+    InterfaceDetails, Inventory, InventoryDetails, Module, NetworkInterface, findings_with,
 };
 use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::PortId;
 use bessemer_domain::plan::{Inspected, StepResult};
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::common::context::{Context, bmc, node_of};
@@ -16,6 +19,9 @@ use super::common::job::{Failure, Job};
 use super::common::machine;
 use super::{firmware, prepare_agent};
 use crate::bmc::storage::disk_of;
+
+/// A large server has a resource for each of 50 parts.
+const MODULES_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Boots the agent, and applies the rules that exist when it calls back.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
@@ -29,6 +35,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
     };
     // Some BMCs list the firmware of network cards only while the machine runs.
     let firmware = firmware::inspected(context, job).await;
+    let inventory = with_modules(context, job, inventory).await;
     let node = node_of(context, job)?;
     let data = context.cluster.replica.look(|state| plugin_data(state, &node, &inventory));
     judge(context, job, inventory, data, firmware)
@@ -47,7 +54,24 @@ pub(super) async fn out_of_band(context: &Context, job: &Job) -> Result<StepResu
     machine::observe(context, job).await?;
     machine::record_summary(context, job, found.summary.clone()).await?;
     // The BMC's list of drives never chooses a root disk.
-    judge(context, job, from_bmc(found), JsonMap::new(), firmware::inspected(context, job).await)
+    let inventory = with_modules(context, job, from_bmc(found)).await;
+    judge(context, job, inventory, JsonMap::new(), firmware::inspected(context, job).await)
+}
+
+/// Adds the parts that the BMC lists. The inspection succeeds without them.
+async fn with_modules(context: &Context, job: &Job, mut inventory: Inventory) -> Inventory {
+    let Ok(bmc) = bmc(context, job) else { return inventory };
+    let listed = timeout(MODULES_TIMEOUT, bmc.modules()).await;
+    if let (Ok(Ok(listed)), Some(details)) = (listed, &mut inventory.details) {
+        let module = |bessemer_hardware::Module { kind, slot, model, serial }| Module {
+            kind: kind.to_owned(),
+            slot,
+            model,
+            serial,
+        };
+        details.modules = listed.into_iter().map(module).collect();
+    }
+    inventory
 }
 
 fn from_bmc(found: bessemer_hardware::Inventory) -> Inventory {

@@ -10,6 +10,7 @@ mod config_drive;
 mod deployment;
 mod disk;
 mod firmware;
+mod fitness;
 mod inspection;
 mod network;
 mod playbook;

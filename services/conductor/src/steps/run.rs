@@ -16,8 +16,8 @@ use super::common::job::{Failure, Job};
 use super::deployment::{container, first_boot, image, installer, kexec, ramdisk, root_disk};
 use super::disk::{erase, raid, survey, volumes};
 use super::{
-    config_drive, firmware, inspection, network, playbook, plugin, preflight, prepare_agent,
-    universal, verify,
+    config_drive, firmware, fitness, inspection, network, playbook, plugin, preflight,
+    prepare_agent, universal, verify,
 };
 use crate::retry::RETRY_PAUSE;
 
@@ -171,6 +171,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
             Box::pin(survey::before_power_off(context, job, resume)).await?;
             Box::pin(firmware::read_after_cleaning(context, job)).await?;
             agent_task::sync(context, job, resume).await?;
+            Box::pin(fitness::check(context, job)).await?;
             standby::keep_or_power_off(context, job).await
         }
         Step::TearDownInspection => standby::keep_or_power_off(context, job).await,

@@ -7,6 +7,7 @@ mod ephemeral;
 mod firmware;
 mod ipxe;
 mod no_dhcp;
+mod parts;
 mod raid;
 mod takeover;
 mod windows;
@@ -49,6 +50,8 @@ pub(crate) enum Scenario {
     /// The two partition layouts of Windows boot with stand-in loaders: a VHDX by UEFI, and a VHD
     /// by BIOS from a 3 TB disk.
     Windows,
+    /// A machine loses a network card, and is unfit after its next cleaning.
+    Parts,
 }
 
 impl Scenario {
@@ -63,6 +66,7 @@ impl Scenario {
         Self::Ephemeral,
         Self::Bootc,
         Self::Windows,
+        Self::Parts,
     ];
 
     pub(crate) async fn run(self, site: &mut Site, arguments: &Arguments) -> anyhow::Result<()> {
@@ -77,7 +81,9 @@ impl Scenario {
             Self::Ephemeral => ephemeral::run(site).await,
             Self::Bootc => bootc::run(site, &arguments.container).await,
             Self::Windows => windows::run(site).await,
-        }
+            Self::Parts => parts::run(site).await,
+        }?;
+        site.has_no_alerts().await
     }
 }
 

@@ -45,7 +45,9 @@ async fn order_preview_and_operation_say_why_the_firmware_boots() {
     let url = hook.split_once("urls='").unwrap().1.split(['\'', ' ']).next().unwrap();
     assert_eq!(reqwest::Client::new().post(url).send().await.unwrap().status(), 200);
 
-    let output = run("node rebuild m --wait-for-boot --boot-timeout 30m -o json").await;
+    let unawaited = "node rebuild m --wait-for-boot --boot-timeout 30m --timeout 5";
+    command(&cluster, workstation.path(), unawaited).output().await.unwrap();
+    let output = run("node show m -o json").await;
     let rebuilt: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(rebuilt["status"]["deployment"]["spec"]["boot_timeout_seconds"], 1800);
 }

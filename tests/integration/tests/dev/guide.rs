@@ -48,6 +48,7 @@ const GUIDE_PAGES: &[&str] = &[
     "guides/rescue-and-service.md",
     "guides/steps-and-templates.md",
     "guides/power-and-console.md",
+    "guides/unfit-servers.md",
     "guides/nodes-and-resources.md",
     "reference/sizing-and-limits.md",
     "guides/cluster-operations.md",

@@ -81,6 +81,7 @@ impl Conductor {
             conductor_group: String::new(),
             hardware_types: ["fake".to_owned()].into(),
             address: self.id.to_string(),
+            settings: Default::default(),
         };
         let body = CommandBody::RegisterConductor {
             conductor: self.id.clone(),

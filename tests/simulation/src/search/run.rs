@@ -158,6 +158,9 @@ impl Run {
         }
         if outcome.is_ok() {
             self.oracle.accepted(&body, &events, &before, &self.state, &self.machines);
+        } else if let Err(violation) = super::oracle::fitness::check_refused(&command, &self.state)
+        {
+            self.oracle.fail(violation);
         }
         self.record_events(events);
         self.last_command = Some(command);

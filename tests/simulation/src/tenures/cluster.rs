@@ -73,6 +73,7 @@ impl Cluster {
             conductor_group: String::new(),
             hardware_types: ["fake".to_owned()].into(),
             address: "http://c1".to_owned(),
+            settings: Default::default(),
         });
         let values = SETTINGS.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
         let mut spec = Box::new(NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() });

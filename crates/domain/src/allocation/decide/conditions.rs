@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::allocation::{AllocationSpec, Placement, Shortage};
-use crate::identity::MachineHealth;
+use crate::allocation::{AddressRange, AllocationSpec, Placement, Shortage};
 use crate::machine::State;
 use crate::machine::decide::guards::known;
 use crate::model::RequestError;
@@ -21,7 +20,10 @@ pub(super) enum Condition<'a> {
     Selector(&'a Requirement),
     /// The node has one value for the key of `same` or `spread`.
     HasKey(&'a NodeKey),
+    /// The node has a port for an address of the range.
+    HasPort(&'a AddressRange),
     Unallocated,
+    NotRetired,
     Available,
     NoMaintenance,
     NoHold,
@@ -60,19 +62,24 @@ impl<'a> Search<'a> {
         requested.extend(placement.selector.requirements.iter().map(Condition::Selector));
         requested.push(Condition::Owner);
         requested.extend(placement.same.iter().chain(&placement.spread).map(Condition::HasKey));
-        let mut current = vec![
+        let current = vec![
             Condition::Unallocated,
+            Condition::NotRetired,
             Condition::Available,
             Condition::NoMaintenance,
             Condition::NoHold,
             Condition::Cleaned,
             Condition::NoDuplicate,
             Condition::Controlled,
+            Condition::Healthy,
         ];
-        if state.site.setting(EXCLUDE_CRITICAL) == Some(true) {
-            current.push(Condition::Healthy);
-        }
         Ok(Self { state, spec, own_nodes_only, requested, current })
+    }
+
+    /// The same search, for nodes that are to get an address of the range.
+    pub(super) fn with_port_for(mut self, range: Option<&'a AddressRange>) -> Self {
+        self.requested.extend(range.map(Condition::HasPort));
+        self
     }
 
     /// The nodes that meet all conditions, each once, in order of preference: the one with the
@@ -150,6 +157,8 @@ impl<'a> Search<'a> {
             Condition::Trait(name) => node.spec.traits.contains(name),
             Condition::Selector(requirement) => state.meets(requirement, node),
             Condition::HasKey(key) => state.values_of(key, node).len() == 1,
+            Condition::HasPort(range) => state.links_for(node, range).is_some(),
+            Condition::NotRetired => node.spec.retired.is_none(),
             Condition::Unallocated => node.allocation.is_none(),
             Condition::Available => node.provision.state == ProvisionState::Available,
             Condition::NoMaintenance => node.maintenance.is_none(),
@@ -157,7 +166,7 @@ impl<'a> Search<'a> {
             Condition::Cleaned => !state.is_uncleaned_for(node, &spec.owner),
             Condition::NoDuplicate => state.duplicate(node.id).is_none(),
             Condition::Controlled => !state.is_observe_only(&node.spec),
-            Condition::Healthy => node.machine.health != Some(MachineHealth::Critical),
+            Condition::Healthy => state.unfit_by(node).is_none(),
         }
     }
 
@@ -176,6 +185,11 @@ impl<'a> Search<'a> {
             Condition::Trait(name) => ("traits", format!("have the trait {name}")),
             Condition::Selector(requirement) => ("selector", format!("match `{requirement}`")),
             Condition::HasKey(key) => ("placement_key", format!("have one value for `{key}`")),
+            Condition::HasPort(range) => match range.physical_network.as_str() {
+                "" => ("port", "have a port for its address".into()),
+                network => ("port", format!("have a port on the physical network `{network}`")),
+            },
+            Condition::NotRetired => ("retired", "not be retired".into()),
             Condition::Unallocated => ("unallocated", "have no allocation".into()),
             Condition::Available => ("available", "be `available`".into()),
             Condition::NoMaintenance => ("maintenance", "not be in maintenance".into()),
@@ -186,7 +200,7 @@ impl<'a> Search<'a> {
             Condition::NoDuplicate => ("duplicate", "not be a duplicate of another".into()),
             Condition::Controlled => ("observe_only", "not be observe_only".into()),
             Condition::Healthy => {
-                ("health", format!("not report critical health (`{EXCLUDE_CRITICAL}`)"))
+                ("health", format!("have no critical alert (`{EXCLUDE_CRITICAL}`)"))
             }
         }
     }

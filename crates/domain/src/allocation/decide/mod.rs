@@ -3,23 +3,21 @@
 
 mod conditions;
 pub(crate) mod expiry;
-
+pub(crate) mod group;
 mod placement;
 
 use std::collections::BTreeSet;
 
 use self::conditions::Search;
 use crate::allocation::rules::is_idle;
-use crate::allocation::{
-    Allocation, AllocationOutcome, AllocationSpec, Expiry, GroupRequest, NO_NODE_FITS, Placement,
-};
+use crate::allocation::{Allocation, AllocationOutcome, AllocationSpec, NO_NODE_FITS, Placement};
 use crate::machine::decide::decision::Decision;
 use crate::machine::decide::guards::known;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{AllocationId, NodeId, NodeName};
 use crate::model::json::JsonMap;
-use crate::model::{Cause, Details, ErrorKind, HAS_ALLOCATION, Invalid, RequestError, Timestamp};
-use crate::node::{Node, ProvisionState};
+use crate::model::{Cause, Details, ErrorKind, HAS_ALLOCATION, Invalid, RequestError};
+use crate::node::{Node, NodeSpec, ProvisionState};
 
 const FAILED_PER_PROJECT_MAX: usize = 100;
 
@@ -35,12 +33,12 @@ pub(crate) fn create(
     check_free(state, id, spec)?;
     spec.check(backfill.is_some())?;
     if let Some(node) = backfill {
-        return Ok(allocated(id, spec.clone(), check_backfill(known(state, node)?, spec)?).into());
+        return Ok(allocated(id, spec.clone(), check_backfill(state, known(state, node)?, spec)?));
     }
     let anywhere = Placement::default();
     let search = Search::new(state, spec, &anywhere, own_nodes_only)?;
-    let shortage = match placement::choose(&search, &anywhere, 1) {
-        Ok(nodes) => return Ok(allocated(id, spec.clone(), nodes[0]).into()),
+    let shortage = match placement::choose(&search, &anywhere, &[], 1) {
+        Ok(nodes) => return Ok(allocated(id, spec.clone(), nodes[0])),
         Err(shortage) => shortage,
     };
     let dropped = if own_nodes_only { failed_to_drop(state, &spec.owner) } else { None };
@@ -55,50 +53,24 @@ pub(crate) fn create(
     Ok(events)
 }
 
-/// Creates all allocations of a group. A shortage is a rejection, so it leaves nothing behind.
-pub(crate) fn create_group(
-    state: &State,
-    request: &GroupRequest,
-    own_nodes_only: bool,
-    now: Timestamp,
-) -> Decision {
-    request.check()?;
-    let expiry = request.ttl_seconds.map(|ttl| Expiry::after(now, ttl)).transpose()?;
-    let group = request.membership(1).group;
-    check_no_group(state, &group)?;
-    if let Some(holder) = request.spec.name.as_ref().and_then(|it| state.allocation_by_name(it)) {
-        return Err(taken("name", group, format!("allocation {}", holder.id)));
-    }
-    let common = AllocationSpec { candidate_nodes: Vec::new(), ..request.spec.clone() };
-    let mut members = Vec::new();
-    for (index, id) in request.allocations.iter().enumerate() {
-        let spec = AllocationSpec { name: request.name(index + 1)?, ..common.clone() };
-        check_free(state, *id, &spec)?;
-        members.push((*id, spec, Box::new(request.membership(index + 1))));
-    }
-    let search = Search::new(state, &request.spec, &request.placement, own_nodes_only)?;
-    let nodes = placement::choose(&search, &request.placement, members.len())?;
-    let mut events = Vec::new();
-    for ((id, mut spec, membership), node) in members.into_iter().zip(nodes) {
-        spec.resource_class.clone_from(&node.spec.resource_class);
-        events.extend(allocated(id, spec, node));
-        events.push((Subject::Allocation(id), Event::AllocationGrouped { membership }));
-        if expiry.is_some() {
-            events.push((Subject::Allocation(id), Event::AllocationExpiryChanged { expiry }));
-        }
-    }
-    Ok(events)
+fn allocated(id: AllocationId, spec: AllocationSpec, node: &Node) -> Vec<(Subject, Event)> {
+    let taken = take(id, &spec.owner, node);
+    let outcome = AllocationOutcome::Active(node.id);
+    let created =
+        Event::AllocationCreated { spec: Box::new(spec), outcome, failed_condition: None };
+    [(Subject::Allocation(id), created)].into_iter().chain(taken).collect()
 }
 
-fn allocated(id: AllocationId, spec: AllocationSpec, node: &Node) -> [(Subject, Event); 2] {
-    let outcome = AllocationOutcome::Active(node.id);
-    [
-        (
-            Subject::Allocation(id),
-            Event::AllocationCreated { spec: Box::new(spec), outcome, failed_condition: None },
-        ),
-        (Subject::Node(node.id), Event::NodeAllocated { allocation: id }),
-    ]
+/// The node's events. An unused node of the site is leased to the allocation's owner.
+fn take(allocation: AllocationId, owner: &str, node: &Node) -> Vec<(Subject, Event)> {
+    let mut events = Vec::new();
+    if !owner.is_empty() && node.spec.tenant().is_empty() && node.deployment.is_none() {
+        let spec = NodeSpec { lessee: owner.to_owned(), ..NodeSpec::clone(&node.spec) };
+        events.push(Event::NodeUpdated { name: node.name.clone(), spec: spec.into() });
+        events.push(Event::AutomaticLesseeChanged { project: Some(owner.to_owned()) });
+    }
+    events.push(Event::NodeAllocated { allocation });
+    events.into_iter().map(|event| (Subject::Node(node.id), event)).collect()
 }
 
 /// The failed allocation that a new one replaces, once the project has the maximum number. Its
@@ -215,7 +187,11 @@ fn taken(field: &str, value: String, holder: String) -> RequestError {
     ErrorKind::AlreadyExists { field: field.to_owned(), value, holder }.into()
 }
 
-fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node, RequestError> {
+fn check_backfill<'a>(
+    state: &State,
+    node: &'a Node,
+    spec: &AllocationSpec,
+) -> Result<&'a Node, RequestError> {
     let refuse = |condition: &str, reason: String| {
         let details = Details::from(Cause::NodeNotAllocatable).with("condition", condition);
         Err(RequestError::of_node(&node.label(), details, reason))
@@ -229,6 +205,16 @@ fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node,
             "available",
             "is being undeployed, which would end the allocation".to_owned(),
         );
+    }
+    // A running system stays where it is. Nova and Metal3 claim a free node in this way.
+    let is_free = node.provision.state == ProvisionState::Available;
+    if is_free && node.spec.retired.is_some() {
+        return refuse("retired", "is retired; use another node".to_owned());
+    }
+    if is_free && let Some(source) = state.unfit_by(node) {
+        let reason =
+            format!("has a critical alert from `{source}`; repair it, or use another node");
+        return Err(RequestError::of_node(&node.label(), Cause::NodeUnfit, reason));
     }
     let class = &node.spec.resource_class;
     if !spec.resource_class.is_empty() && spec.resource_class != *class {

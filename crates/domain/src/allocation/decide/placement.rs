@@ -19,17 +19,18 @@ struct Pool<'a> {
 }
 
 /// Chooses `needed` nodes. Of the values of `same` that have enough, takes the one with the fewest,
-/// which leaves the larger ones for larger requests.
+/// which leaves the larger ones for larger requests. `members` are the nodes that the group has.
 pub(super) fn choose<'a>(
     search: &Search<'a>,
     placement: &Placement,
+    members: &[&'a Node],
     needed: usize,
 ) -> Result<Vec<&'a Node>, Shortage> {
-    let pools = pools(search, placement, needed);
+    let pools = pools(search, placement, members, needed);
     let limit = |pool: &Pool<'_>| match (&placement.spread, placement.max_per_value) {
-        (None, _) => needed,
+        (None, _) => members.len() + needed,
         (Some(_), Some(limit)) => limit as usize,
-        (Some(_), None) => needed.div_ceil(pool.values.len().max(2)),
+        (Some(_), None) => (members.len() + needed).div_ceil(pool.values.len().max(2)),
     };
     let usable = |pool: &Pool<'_>| pool.nodes.iter().filter(|it| it.0 < limit(pool)).count();
     let sufficient = pools.iter().filter(|pool| usable(pool) >= needed);
@@ -70,7 +71,12 @@ pub(super) fn choose<'a>(
     })
 }
 
-fn pools<'a>(search: &Search<'a>, placement: &Placement, needed: usize) -> Vec<Pool<'a>> {
+fn pools<'a>(
+    search: &Search<'a>,
+    placement: &Placement,
+    members: &[&'a Node],
+    needed: usize,
+) -> Vec<Pool<'a>> {
     let Placement { same, spread, .. } = placement;
     let value = |key: &Option<NodeKey>, node: &'a Node| {
         key.as_ref().and_then(|key| search.state.values_of(key, node).pop()).unwrap_or_default()
@@ -78,6 +84,9 @@ fn pools<'a>(search: &Search<'a>, placement: &Placement, needed: usize) -> Vec<P
     let considered = if same.is_none() && spread.is_none() { needed } else { usize::MAX };
     let mut pools: BTreeMap<_, Pool<'_>> = BTreeMap::new();
     let mut counts = BTreeMap::new();
+    for node in members {
+        *counts.entry((value(same, node), value(spread, node))).or_default() += 1;
+    }
     for node in search.eligible().take(considered) {
         let count = counts.entry((value(same, node), value(spread, node))).or_default();
         pools.entry(value(same, node)).or_default().nodes.push((*count, node));

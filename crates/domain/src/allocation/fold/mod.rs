@@ -2,7 +2,7 @@
 
 mod ended;
 
-use crate::allocation::Allocation;
+use crate::allocation::{Allocation, AllocationOutcome};
 use crate::machine::{Event, EventRecord, State};
 use crate::model::ids::AllocationId;
 
@@ -31,6 +31,9 @@ impl State {
             Event::AllocationUpdated { spec } => allocation.spec = (**spec).clone(),
             Event::AllocationGrouped { membership } => {
                 allocation.membership = Some((**membership).clone());
+            }
+            Event::AllocationMoved { to, .. } => {
+                allocation.outcome = AllocationOutcome::Active(*to)
             }
             Event::AllocationExpiryChanged { expiry } => allocation.expiry = *expiry,
             Event::AllocationDeleted {} => {

@@ -9,20 +9,27 @@ use crate::model::ids::{CommandId, NodeId};
 use crate::node::Node;
 
 /// Records the facts that are new.
-pub(crate) fn record(node: &Node, facts: &[MachineFact]) -> Vec<(Subject, Event)> {
-    let event = |fact: MachineFact| match fact {
-        MachineFact::Identity(identity) => Event::IdentityRecorded { identity },
-        MachineFact::BootTokenRequired(is_required) => Event::BootTokenRuleChanged { is_required },
-        MachineFact::BootToken(token_digest) => Event::BootTokenIssued { token_digest },
-        MachineFact::BootMode(mode, cause) => Event::BootModeChanged { mode, cause },
-        MachineFact::SecureBoot(enabled, cause) => Event::SecureBootChanged { enabled, cause },
-        MachineFact::Model(model) => Event::ModelRecorded { model },
-        MachineFact::Health(health) => Event::HealthChanged { health },
-        MachineFact::EarlyBoot(phase) => Event::EarlyBootAdvanced { phase },
-        MachineFact::BootTime(seconds) => Event::BootTimed { seconds },
-    };
-    let new = facts.iter().filter(|fact| fact.is_new_to(&node.machine)).cloned();
-    new.map(|fact| (Subject::Node(node.id), event(fact))).collect()
+pub(crate) fn record(state: &State, node: &Node, facts: &[MachineFact]) -> Vec<(Subject, Event)> {
+    let mut events = Vec::new();
+    for fact in facts.iter().filter(|fact| fact.is_new_to(&node.machine)).cloned() {
+        events.push(match fact {
+            MachineFact::Identity(identity) => Event::IdentityRecorded { identity },
+            MachineFact::BootTokenRequired(is_required) => {
+                Event::BootTokenRuleChanged { is_required }
+            }
+            MachineFact::BootToken(token_digest) => Event::BootTokenIssued { token_digest },
+            MachineFact::BootMode(mode, cause) => Event::BootModeChanged { mode, cause },
+            MachineFact::SecureBoot(enabled, cause) => Event::SecureBootChanged { enabled, cause },
+            MachineFact::Model(model) => Event::ModelRecorded { model },
+            MachineFact::EarlyBoot(phase) => Event::EarlyBootAdvanced { phase },
+            MachineFact::BootTime(seconds) => Event::BootTimed { seconds },
+            MachineFact::Health(health) => {
+                events.extend(crate::fitness::decide::health_read(state, node, health, None));
+                continue;
+            }
+        });
+    }
+    events.into_iter().map(|event| (Subject::Node(node.id), event)).collect()
 }
 
 /// Records the first report of the system that a deployment waits for. Any other is ignored.

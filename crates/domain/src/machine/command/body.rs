@@ -9,6 +9,7 @@ use crate::bmc::{ManagementRequest, PowerState};
 use crate::conductor::{PublishTarget, Registration};
 use crate::deployment::{DriveHolder, InstallerStatus, StoredRequest};
 use crate::firmware::Firmware;
+use crate::fitness::Severity;
 use crate::identity::{MachineFact, MachineHealth, SystemIdentity};
 use crate::inspection::InspectionRuleSpec;
 use crate::model::ids::{
@@ -345,6 +346,9 @@ pub enum CommandBody {
         conductor: ConductorId,
         incarnation: Incarnation,
         health: MachineHealth,
+        /// What its log or its sensors say of a health other than `OK`.
+        #[serde(default)]
+        cause: Option<String>,
     },
     /// A conductor reports facts about the machine.
     RecordMachine {
@@ -522,6 +526,12 @@ pub enum CommandBody {
     ReleaseTurn { rollout: RolloutId, node: NodeId },
     /// Takes a pending node out of a rollout, or a failed one out of its limits.
     SkipTurn { rollout: RolloutId, node: NodeId, reason: String },
+    /// Raises the alert of a source, or with `None` clears it.
+    SetAlert { node: NodeId, source: String, alert: Option<(Severity, String)> },
+    /// Adds an allocation with each of these ids to a group, or none.
+    GrowGroup { group: String, allocations: Vec<AllocationId>, ttl_seconds: Option<u32> },
+    /// Moves an allocation to a spare node, and raises an alert with `reason` on the one it had.
+    ReplaceAllocation { allocation: AllocationId, reason: Option<String> },
 }
 
 impl From<Order> for CommandBody {

@@ -4,7 +4,6 @@ use super::decision::Decision;
 use super::guards::{claimed, known, owned, versioned};
 use crate::bmc::decide::{management, power};
 use crate::deployment::decide::installer;
-use crate::identity::MachineFact;
 use crate::identity::decide::machine;
 use crate::machine::{Command, CommandBody as Body, Event, State, Subject};
 use crate::network::decide::{port, portgroup};
@@ -13,7 +12,7 @@ use crate::plan::decide::{step, template};
 use crate::resource::decide::{chassis, volume};
 use crate::site::decide::{cluster, reboot};
 use crate::{
-    agent, allocation, conductor, inspection, network, node, order, rollout, site, tenant,
+    agent, allocation, conductor, fitness, inspection, network, node, order, rollout, site, tenant,
 };
 
 #[expect(clippy::too_many_lines, reason = "an arm for each kind of command")]
@@ -79,10 +78,20 @@ pub(super) fn dispatch(state: &State, command: &Command) -> Decision {
         Body::ReportBoot { node, deployment, addresses } => {
             Ok(machine::booted(known(state, *node)?, *deployment, addresses))
         }
-        Body::SyncHealth { node, conductor, incarnation, health } => {
+        Body::SyncHealth { node, conductor, incarnation, health, cause } => {
             let node = known(state, *node)?;
             conductor::decide::check_owner(state, node, conductor, *incarnation)?;
-            Ok(machine::record(node, &[MachineFact::Health(*health)]))
+            let events = fitness::decide::health_read(state, node, *health, cause.as_deref());
+            Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
+        }
+        Body::SetAlert { node, source, alert } => {
+            fitness::decide::set(state, known(state, *node)?, source, alert.as_ref(), project)
+        }
+        Body::GrowGroup { group, allocations, ttl_seconds } => {
+            allocation::decide::group::grow(state, command, group, allocations, *ttl_seconds)
+        }
+        Body::ReplaceAllocation { allocation, reason } => {
+            allocation::decide::group::replace(state, *allocation, reason.as_deref(), project)
         }
         Body::SyncFirmware { node, conductor, incarnation, recorded, firmware } => {
             let node = known(state, *node)?;
@@ -113,7 +122,7 @@ pub(super) fn dispatch(state: &State, command: &Command) -> Decision {
         }
         Body::DeleteAllocation { allocation } => allocation::decide::delete(state, *allocation),
         Body::AllocateNodes { request } => {
-            allocation::decide::create_group(state, request, project.is_some(), command.at)
+            allocation::decide::group::create(state, command, request)
         }
         Body::DeleteAllocations { allocations } => {
             allocation::decide::delete_all(state, allocations)
@@ -197,7 +206,7 @@ pub(super) fn dispatch(state: &State, command: &Command) -> Decision {
         Body::RecordMachine { node, epoch, facts } => {
             let node = claimed(state, *node, *epoch)?;
             machine::check_identity(node, facts)?;
-            Ok(machine::record(node, facts))
+            Ok(machine::record(state, node, facts))
         }
         Body::RecordLookupConflict { nodes, message } => {
             Ok(machine::lookup_conflict(state, nodes, message))

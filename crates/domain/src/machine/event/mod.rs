@@ -5,7 +5,6 @@ mod record;
 mod rollout;
 #[cfg(test)]
 mod schema;
-mod subject;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,6 +18,7 @@ use crate::boot::BootMode;
 use crate::conductor::{PublishTarget, Registration};
 use crate::deployment::{ConfigDrive, Deployment, DriveSlot, ImageChecksum, InstallerStatus};
 use crate::firmware::Firmware;
+use crate::fitness::{Alert, PartCounts};
 use crate::identity::{
     BootChangeCause, Duplicate, MachineHealth, MachineModel, StagedImage, SystemIdentity,
 };
@@ -44,7 +44,7 @@ use crate::tenant::{Item, Tenure, Transfer};
 
 pub use self::record::{EventRecord, SealedEvent};
 pub use self::rollout::{RecordedBinding, RecordedRollout};
-pub use self::subject::Subject;
+pub use crate::model::subject::Subject;
 
 /// An event's type and data. Names are stored permanently: never rename or reuse one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -939,5 +939,64 @@ pub enum Event {
         node: NodeId,
         /// The caller's reason.
         reason: String,
+    },
+    /// A source has reported a fault, or another message or severity for it.
+    #[serde(rename = "node.alert_raised")]
+    AlertRaised {
+        /// The source, such as `bmc`, `parts` or a monitor's name.
+        source: String,
+        /// The alert.
+        alert: Box<Alert>,
+    },
+    /// A source's alert has ended.
+    #[serde(rename = "node.alert_cleared")]
+    AlertCleared {
+        /// The source.
+        source: String,
+    },
+    /// The machine is to have these parts from now on.
+    #[serde(rename = "node.parts_expected")]
+    PartsExpected {
+        /// Unset if the next agent is to count them.
+        parts: Option<Arc<PartCounts>>,
+    },
+    /// The end of a cleaning has checked the machine's parts and health.
+    #[serde(rename = "node.fitness_checked")]
+    FitnessChecked {
+        /// The parts that the agent has found. Unset if none was running.
+        parts: Option<Box<PartCounts>>,
+        /// The health that the BMC has reported. Unset if it has reported none.
+        health: Option<MachineHealth>,
+    },
+    /// An operator has taken the node off offer, or out of a failure. `apply` does not provide it.
+    #[serde(rename = "node.withdrawn")]
+    NodeWithdrawn {},
+    /// A project has become the node's lessee, in whichever way.
+    #[serde(rename = "node.lease_started")]
+    LeaseStarted {
+        /// The lessee.
+        project: String,
+        /// The node's allocation, if it has one.
+        allocation: Option<AllocationId>,
+    },
+    /// A project has ceased to be the node's lessee.
+    #[serde(rename = "node.lease_ended")]
+    LeaseEnded {
+        /// The former lessee.
+        project: String,
+    },
+    /// The node is free again, so its idle machine is powered off after all.
+    #[serde(rename = "node.idle_timeout_restarted")]
+    IdleTimeoutRestarted {
+        /// The time of the power-off.
+        until: Timestamp,
+    },
+    /// The allocation has got another node in place of its own.
+    #[serde(rename = "allocation.moved")]
+    AllocationMoved {
+        /// The node that it had.
+        from: NodeId,
+        /// The node that it has now.
+        to: NodeId,
     },
 }

@@ -14,6 +14,7 @@ use crate::deployment::fold::source_rights::{self, RightsById};
 use crate::deployment::{ConfigDrive, Deployment, DriveSlot, StoredRequest};
 use crate::disk::fold::erasure::Erasures;
 use crate::firmware::fold::FirmwareUpdates;
+use crate::fitness::fold::Fitness;
 use crate::identity::fold::Identity;
 use crate::machine::{Event, Hold};
 use crate::model::ids::CommandId;
@@ -58,6 +59,8 @@ pub(crate) struct Parts {
     pub(crate) hold: Option<Hold>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) warnings: Warnings,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) fitness: Fitness,
 }
 
 impl Parts {
@@ -151,6 +154,7 @@ impl Parts {
         crate::boot::fold::fold_seen_boot(&mut self.seen_boot, change.event());
         self.identity.fold(node, change);
         self.erasure.fold(node, change);
+        self.fitness.fold(node, change);
         hold::fold(&mut self.hold, change);
         self.work.fold(node, change);
         match change.event() {

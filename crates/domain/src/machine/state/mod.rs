@@ -363,6 +363,10 @@ impl State {
         let rolling = self.rollouts.values();
         let rolling = rolling.flat_map(|it| it.in_flight.iter().map(|node| (*node, it.id)));
         indexes.rolling = rolling.collect();
+        for rollout in self.rollouts.values().filter(|rollout| !rollout.standing.is_final()) {
+            let pending = rollout.plan.nodes.iter().skip(rollout.begun);
+            indexes.pending.extend(pending.map(|node| (*node, rollout.id)));
+        }
         self.templates.ids().collect::<Vec<_>>().into_iter().for_each(|id| self.index_baseline(id));
         self.rebuild_rings();
     }

@@ -51,6 +51,10 @@ causes! {
     ///
     /// Remedy: name the node, or add `protected=any` to the selector.
     NodeProtected = "NODE_PROTECTED", None;
+    /// The node has a critical alert, so it is not allocated, and a selection does not deploy to it.
+    ///
+    /// Remedy: repair it and clear the alert, or name the node in a deployment.
+    NodeUnfit = "NODE_UNFIT", None;
     /// A selection skips the node, because its machine has a system that is not adopted.
     ///
     /// Remedy: adopt the system, or name the node.

@@ -33,10 +33,6 @@ pub(crate) fn check(state: &State, node: &Node, to: &NodeSpec) -> Result<(), Req
     if to.protected.is_some() && from.protected.is_none() && ![Active, Rescue].contains(&at) {
         return refuse("spec.protected", "true", "can only be set while `active` or `rescue`");
     }
-    if to.retired.is_some() && from.retired.is_none() && at == Available {
-        let reason = "cannot be set while the node is offered; `manage` it first";
-        return refuse("spec.retired", "true", reason);
-    }
     let allows_class_change =
         [Enroll, Inspecting, InspectWait, Manageable, Available].contains(&at);
     let changes_class = from.resource_class != to.resource_class && !from.resource_class.is_empty();

@@ -14,7 +14,7 @@ use crate::machine::{Event, State, Subject};
 use crate::model::ids::{NodeId, NodeName, PortId};
 use crate::model::{Cause, ErrorKind, HAS_ALLOCATION, Invalid, RequestError, Timestamp};
 use crate::network::port::{MacAddress, PortSpec};
-use crate::node::{self, FieldChange, Node, NodeSpec, ProvisionState, Trigger};
+use crate::node::{self, FieldChange, Node, NodeSpec, ProvisionState, Trigger, Verb};
 use crate::plan::StepStatus;
 
 pub(crate) fn create(
@@ -42,6 +42,10 @@ pub(crate) fn create(
         Event::NodeCreated { name: name.cloned(), spec: Arc::new(spec.clone()) },
     )];
     events.extend(has_system.then_some((Subject::Node(id), Event::SystemDeclared {})));
+    if !spec.lessee.is_empty() {
+        let lease = Event::LeaseStarted { project: spec.lessee.clone(), allocation: None };
+        events.push((Subject::Node(id), lease));
+    }
     let blank = state.enrolled(id, None, Arc::default());
     events.extend(
         owners_ramdisk::record(state, &blank, spec, project).map(|it| (Subject::Node(id), it)),
@@ -117,10 +121,23 @@ pub(crate) fn update(
     }
 
     let warning = owners_ramdisk::record(state, node, &spec, project);
+    let retirement = retirement(node, &spec);
     let mut events =
         vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
-    events.extend(warning.map(|event| (Subject::Node(node.id), event)));
+    events
+        .extend(warning.into_iter().chain(retirement).map(|event| (Subject::Node(node.id), event)));
     Ok(events)
+}
+
+/// Takes a free node off offer when it is retired. Schedulers such as Nova read only its state.
+fn retirement(node: &Node, spec: &NodeSpec) -> Vec<Event> {
+    let (from, to) = (node.provision.state, ProvisionState::Manageable);
+    let is_new = spec.retired.is_some() && node.spec.retired.is_none();
+    if !is_new || from != ProvisionState::Available || node.allocation.is_some() {
+        return Vec::new();
+    }
+    let trigger = Trigger::Verb(Verb::Manage);
+    vec![Event::ProvisionStateChanged { from, to, trigger, target: None }, Event::NodeWithdrawn {}]
 }
 
 /// Ironic's rule: a node in a stable state can be deleted if it has no deployment or is in
@@ -146,8 +163,15 @@ pub(crate) fn delete(state: &State, node: &Node) -> Decision {
         return Err(RequestError::of_node(&node.label(), Cause::NodeAllocated, reason));
     }
     crate::network::decide::check_delete(state, node)?;
-    // This event comes first, so that the node is the outcome's subject.
-    let mut events = vec![(Subject::Node(node.id), Event::NodeDeleted {})];
+    // The node's events come first, so that it is the outcome's subject.
+    let mut events = Vec::new();
+    if !node.spec.lessee.is_empty() {
+        events.push((
+            Subject::Node(node.id),
+            Event::LeaseEnded { project: node.spec.lessee.clone() },
+        ));
+    }
+    events.push((Subject::Node(node.id), Event::NodeDeleted {}));
     let ports = state.ports.of(node.id).map(|it| Subject::Port(it.id));
     events.extend(ports.map(|port| (port, Event::PortDeleted {})));
     let groups = state.portgroups.of(node.id).map(|it| Subject::Portgroup(it.id));

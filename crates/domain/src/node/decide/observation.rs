@@ -23,6 +23,14 @@ pub(crate) fn record(state: &State, node: &Node, observation: &Observation) -> D
     let mut events = Vec::new();
     match observation {
         Observation::BmcIdentity(seen) => events.extend(bmc_identity(state, node, seen)),
+        Observation::Fitness { parts, health } => {
+            events.extend(crate::fitness::decide::checked(
+                state,
+                node,
+                parts.as_ref(),
+                health.as_ref(),
+            ));
+        }
         Observation::IdleAgentLost => {
             let reason = "its agent does not answer, so it may run another system".to_owned();
             events.extend(node.idle_timeout().map(|_| Event::IdleTimeoutCancelled { reason }));

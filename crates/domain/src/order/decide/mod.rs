@@ -20,7 +20,7 @@ use crate::order::{
 };
 
 pub(crate) fn decide(state: &State, command: &Command, order: &Order) -> Decision {
-    let Order { node, action, conditions } = order;
+    let Order { node, action, conditions, .. } = order;
     act(state, command, order).map_err(|refused| match state.node(*node) {
         Some(node) if !matches!(action, Action::Management(_)) => {
             with_lost_race(state, node, conditions, refused)
@@ -38,6 +38,12 @@ fn act(state: &State, command: &Command, order: &Order) -> Decision {
             power::request(state, node, *target, *limit_seconds, *boot_device)
         }
         Action::Management(change) => management::request(state, node, change),
+        Action::Manage if !order.keeps_offer => {
+            let mut events = provision::decide(state, command, node, &Action::Manage)?;
+            let mark = crate::fitness::decide::withdrawn(state, node);
+            events.extend(mark.map(|event| (Subject::Node(node.id), event)));
+            Ok(events)
+        }
         verb => provision::decide(state, command, node, verb),
     }
 }
@@ -119,6 +125,7 @@ pub(crate) fn bind_deployment(
             Some(repeated) if order.is_repeat => repeated.manifest_digest.clone(),
             Some(_) | None => order.manifest_digest.clone(),
         };
+        deployment.member = state.member_of(node).map(Box::new);
         added.extend(pin_content(&order.content, node, deployment));
         if let message @ Some(_) = order.first_boot_warning.clone() {
             added.push(Event::WarningChanged { topic: Topic::FirstBoot, message });

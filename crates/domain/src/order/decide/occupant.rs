@@ -2,10 +2,14 @@
 //! use changes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::bmc::PowerTarget;
 use crate::machine::{Event, State, Subject};
 use crate::node::{Node, Trigger, Verb};
+
+/// The time for which an idle machine stays on for its next allocation.
+const IDLE_AFTER_RETURN: Duration = Duration::from_mins(10);
 
 /// The cancellations that follow from `events`, which are not folded into `state` yet.
 pub(crate) fn cancel_deferred_orders(
@@ -20,7 +24,12 @@ pub(crate) fn cancel_deferred_orders(
         let tenancy = change_of_tenancy(node, event);
         let powered_on = matches!(event, Event::PowerRequested { target: PowerTarget::On, .. })
             .then_some("it was powered on by request");
-        if let Some(reason) = tenancy.or(powered_on).filter(|_| node.idle_timeout().is_some()) {
+        if matches!(event, Event::NodeReturned {}) && is_left_idle(state, node) {
+            let until = state.now() + IDLE_AFTER_RETURN;
+            cancelled.push((subject.clone(), Event::IdleTimeoutRestarted { until }));
+        } else if let Some(reason) =
+            tenancy.or(powered_on).filter(|_| node.idle_timeout().is_some())
+        {
             cancelled
                 .push((subject.clone(), Event::IdleTimeoutCancelled { reason: reason.to_owned() }));
         }
@@ -31,6 +40,13 @@ pub(crate) fn cancel_deferred_orders(
         }
     }
     cancelled
+}
+
+/// Whether the end of its allocation leaves nobody who could be using the idle machine.
+fn is_left_idle(state: &State, node: &Node) -> bool {
+    node.machine.idle.is_some()
+        && node.deployment.is_none()
+        && (node.spec.lessee.is_empty() || state.has_automatic_lessee(node))
 }
 
 pub(crate) fn skipped(node: &Node, change: &str) -> Event {

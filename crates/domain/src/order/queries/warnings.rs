@@ -40,6 +40,11 @@ pub fn of_order(state: &State, node: &Node, action: &Action) -> Vec<String> {
                 .to_owned(),
         );
     }
+    if let (Action::Deploy(_) | Action::ProvideAndDeploy(_), Some(source)) =
+        (action, node.critical_source())
+    {
+        warnings.push(format!("the node has a critical alert from `{source}`"));
+    }
     if let Action::Clean(steps) = action {
         warnings.extend(of_step_order(state, node, steps));
     }

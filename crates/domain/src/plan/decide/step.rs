@@ -15,7 +15,6 @@ use crate::machine::{Command, Event, State, Subject};
 use crate::model::ids::PlanId;
 use crate::model::json::JsonMap;
 use crate::model::{ErrorKind, Problem, Reason, RequestError};
-use crate::network;
 use crate::node::observation::{NO_BOOT_REPORT, NOT_VERIFIED};
 use crate::node::{FieldChange, Node, NodeSpec, ProvisionState, Trigger, Verb};
 use crate::order::decide::provision::power_off;
@@ -26,6 +25,7 @@ use crate::plan::{
     Plan, PlanKind, PlannedStep, RequestedStep, Step, StepReport, StepResult, StepStatus,
     check_agent_steps, check_template_steps,
 };
+use crate::{fitness, network};
 
 pub(crate) fn report(
     state: &State,
@@ -227,6 +227,12 @@ impl CurrentStep<'_> {
                 )],
             ));
         }
+        events.extend(fitness::decide::step_completed(
+            self.site,
+            self.node,
+            &self.step.step,
+            result,
+        ));
         if let Some(firmware) = firmware_of(result) {
             events.push(Event::FirmwareRecorded { firmware: Box::new(firmware.clone()) });
         }
@@ -297,7 +303,10 @@ impl CurrentStep<'_> {
     fn done(&self, state: ProvisionState) -> Vec<Event> {
         let is_kept = state == ProvisionState::Cleaning && self.node.spec.retired.is_some();
         let trigger = if is_kept { Trigger::Manage } else { Trigger::Done };
-        moved(state, trigger).into_iter().collect()
+        moved(state, trigger)
+            .into_iter()
+            .chain(is_kept.then_some(Event::NodeWithdrawn {}))
+            .collect()
     }
 
     fn failed(&self, state: &State, reason: &str, message: &str) -> Vec<Event> {
@@ -307,6 +316,7 @@ impl CurrentStep<'_> {
             reason: reason.to_owned(),
             message: message.to_owned(),
         }];
+        events.extend(fitness::decide::step_failed(state, self.node, reason, message));
         if self.plan.kind == PlanKind::Stage {
             events.extend(crate::deployment::decide::stage::reverted(self.node));
         } else if self.node.pending_deployment().is_some()

@@ -118,6 +118,7 @@ pub(crate) fn plan(
         state.check_allocation(node, allocation).map_err(|unmet| unmet.to_string())?;
         check_selected(state, node, spec)?;
         let Some(order) = spec.order() else { return runbooks.check(state, node) };
+        check_fit(state, node, spec)?;
         provision::check_no_system(state, node, spec.verb())?;
         if let RolloutWork::Rebuild(order) = &spec.work {
             check_tenant(state, node, order).map_err(|refused| stored_text(&refused))?;
@@ -159,6 +160,16 @@ fn check_tenant(state: &State, node: &Node, order: &DeployOrder) -> Result<(), R
     // An order that cannot be completed counts as inheriting everything, and fails in its turn.
     state.complete_rebuild(node, None, &mut order).ok();
     state.check_same_tenant(node, state.labels_of(node, None, &Action::Rebuild(order)).as_ref())
+}
+
+/// A rebuild keeps a running system where it is, fit or not.
+fn check_fit(state: &State, node: &Node, spec: &RolloutSpec) -> Result<(), String> {
+    match (&spec.work, state.unfit_by(node)) {
+        (RolloutWork::Deploy(_), Some(source)) => {
+            Err(format!("has a critical alert from `{source}`"))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn check_selected(state: &State, node: &Node, spec: &RolloutSpec) -> Result<(), &'static str> {
@@ -334,6 +345,12 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
     {
         return vec![(Subject::Rollout(rollout.id), occupant::skipped(node, change))];
     }
+    if let Some(Err(reason)) = state.node(id).map(|node| check_fit(state, node, &rollout.spec)) {
+        return vec![(
+            Subject::Rollout(rollout.id),
+            Event::RolloutNodeSkipped { node: id, reason },
+        )];
+    }
 
     let mut events = vec![(Subject::Rollout(rollout.id), Event::RolloutNodeBegun { node: id })];
     let is_canary = rollout.succeeded() < rollout.spec.limits.canary as usize;
@@ -377,6 +394,7 @@ pub(crate) fn turn(
     if verb == Verb::Rebuild {
         state.complete_rebuild(node, None, &mut order)?;
     }
+    state.add_drive_for_address(node, &mut order.spec)?;
     let awaits_boot = is_canary && canary::awaits_boot(state, spec, node);
     let mut events = provision::deploy_in_turn(state, origin.0, node, verb, &order, awaits_boot)?;
     for event in &mut events {

@@ -1,4 +1,5 @@
-//! Ironic's automatic lessee: a lease that ends with its deployment.
+//! Ironic's automatic lessee: a lease that ends with its deployment, or with the allocation that
+//! has started it.
 
 use super::hand_over::{event, transfers};
 use super::{Effects, Events, of_node};
@@ -74,8 +75,12 @@ pub(super) fn start_lease(state: &State, node: &Node, effects: &Effects) -> Even
 
 /// The lease outlasts a failed adoption, whose system still runs, until the node is provided.
 pub(super) fn end_lease(state: &State, node: &Node, effects: &Effects) -> Events {
-    let is_over =
-        (effects.ends_deployment && state.system(node).is_none()) || effects.has(Verb::Provide);
+    let allocation = node.allocation.and_then(|id| state.allocation(id));
+    if allocation.is_some_and(|it| !it.spec.owner.is_empty() && it.spec.owner == node.spec.lessee) {
+        return Vec::new();
+    }
+    let is_returned = effects.ends_deployment || effects.ends_allocation;
+    let is_over = (is_returned && state.system(node).is_none()) || effects.has(Verb::Provide);
     let ends = (is_over && node.deployment.is_none())
         || (effects.replaces_instance && node.deployment.is_some());
     if state.tenures(node).automatic_lessee.is_none() || !ends {

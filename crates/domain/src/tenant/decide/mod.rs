@@ -29,11 +29,33 @@ pub(crate) struct Effects {
     /// Whether the order deploys the instance that `instance_info` describes.
     deploys_instance: bool,
     ends_deployment: bool,
+    ends_allocation: bool,
+    /// The lessee before the decision.
+    lessee: String,
 }
 
 /// The functions that follow each decision. Each sees the events of those before it.
-pub(crate) const FOLLOWERS: [fn(&State, &Node, &Effects) -> Events; 5] =
-    [automatic::end_lease, automatic::start_lease, sweep::pass_on, sweep::sweep, label_data];
+pub(crate) const FOLLOWERS: [fn(&State, &Node, &Effects) -> Events; 6] = [
+    automatic::end_lease,
+    automatic::start_lease,
+    announce_lease,
+    sweep::pass_on,
+    sweep::sweep,
+    label_data,
+];
+
+/// The events by which a change of lessee can be billed.
+fn announce_lease(_: &State, node: &Node, effects: &Effects) -> Events {
+    let (before, now) = (&effects.lessee, &node.spec.lessee);
+    let mut events = Vec::new();
+    if before != now && !before.is_empty() {
+        events.push(Event::LeaseEnded { project: before.clone() });
+    }
+    if before != now && !now.is_empty() {
+        events.push(Event::LeaseStarted { project: now.clone(), allocation: node.allocation });
+    }
+    of_node(node, events)
+}
 
 /// Adds the users of a deployment or an adoption to the label of the disks, once it may write them.
 fn label_data(state: &State, node: &Node, _: &Effects) -> Events {
@@ -56,7 +78,9 @@ impl Effects {
         for (subject, event) in events {
             let Subject::Node(id) = subject else { continue };
             let Some(node) = state.node(*id) else { continue };
-            let effects = all.entry(*id).or_default();
+            let effects = all
+                .entry(*id)
+                .or_insert_with(|| Self { lessee: node.spec.lessee.clone(), ..Self::default() });
             if let Event::NodeUpdated { spec, .. } = event {
                 effects.changes_projects |= Tenure::of(spec) != Tenure::of(&node.spec);
                 let [old, new] = [&node.spec, spec].map(|it| it.instance_project());
@@ -64,6 +88,11 @@ impl Effects {
                     old.zip(new).is_some_and(|it| it.0 != it.1 && it.1 != spec.lessee);
             } else if let Event::ProvisionStateChanged { trigger, to, .. } = event {
                 effects.transitions.push((*trigger, *to));
+            }
+            if matches!(event, Event::NodeReturned {}) {
+                effects.ends_allocation = true;
+                effects.changes_projects |=
+                    node.deployment.is_none() && state.has_automatic_lessee(node);
             }
             effects.starts_deployment |=
                 matches!(event, Event::DeploymentRequested { .. }) && node.deployment.is_none();

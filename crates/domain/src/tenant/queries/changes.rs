@@ -6,6 +6,7 @@ use super::{
 };
 use crate::bmc::{ManagementChange, PowerState, PowerTarget};
 use crate::deployment::DeployInterface;
+use crate::fitness::{PARTS, TENANT};
 use crate::machine::{CommandBody, State};
 use crate::model::ids::NodeId;
 use crate::model::{Cause, Invalid, RequestError};
@@ -123,6 +124,8 @@ fn check_action(
                           reconnect it, or to inspect the node";
             Err(denied(project, "inspect", node, reason))
         }
+        // It would accept the loss of those parts.
+        Action::Inspect if node.machine.alerts.contains_key(PARTS) => as_user("inspect"),
         Action::Power { target: PowerTarget::Nmi, .. } => as_user("send an NMI to"),
         Action::Power { boot_device: Some(_), .. } => as_user("set the boot device of"),
         Action::Management(ManagementChange::Indicator(_)) => as_owner("set the indicator of"),
@@ -152,9 +155,22 @@ fn check_relation(
     let as_user = |action| as_owner(action).and_then(|()| check_own_system(project, state, node));
     match body {
         CommandBody::CallBack { .. } => Ok(()),
-        CommandBody::AttachVif { .. } | CommandBody::DetachVif { .. } => {
-            check_own_system(project, state, node)
+        CommandBody::SetAlert { source, .. } => {
+            if source != TENANT {
+                let action = format!("use another source than `{TENANT}` for an alert of");
+                check_owner(project, &action, node)?;
+            }
+            match node.machine.alerts.get(source).and_then(|alert| alert.tenure.as_ref()) {
+                Some(tenure) if !tenure.admits(name) => {
+                    let reason = "somebody else has raised it; an operator can clear it";
+                    Err(denied(project, &format!("change the alert `{source}` of"), node, reason))
+                }
+                Some(_) | None => Ok(()),
+            }
         }
+        CommandBody::AttachVif { .. }
+        | CommandBody::DetachVif { .. }
+        | CommandBody::ReleaseTurn { .. } => check_own_system(project, state, node),
         CommandBody::SetMaintenance { .. } => as_owner("set the maintenance of"),
         CommandBody::HandOverNodes { owner, .. } => {
             as_user("hand over")?;

@@ -168,7 +168,11 @@ impl State {
         if !known.iter().any(|it| it.is_lease()) {
             known.extend(self.label(node, &Item::Data).iter());
         }
-        let mut users = inherited.unwrap_or(&present).iter().map(|it| self.served(node, it));
+        // What is inherited from an ended lease does not make the instance that lessee's.
+        let for_customer =
+            present.iter().filter(|it| !it.is_lease() && self.customer_of(node).is_some());
+        let users = inherited.unwrap_or(&present).iter().chain(for_customer);
+        let mut users = users.map(|it| self.served(node, it));
         if users.all(|user| known.iter().any(|it| !is_foreign(it, &user))) {
             return Ok(());
         }

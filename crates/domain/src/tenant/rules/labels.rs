@@ -70,7 +70,13 @@ impl Tenures {
 
     /// The node without the items that the project may not read.
     pub(crate) fn seen_by(&self, state: &State, node: &Node, project: &str) -> Node {
-        self.restricted(state, node, |it| it.admits(project))
+        let mut seen = self.restricted(state, node, |it| it.admits(project));
+        for alert in seen.machine.alerts.values_mut() {
+            if alert.tenure.take_if(|tenure| !tenure.admits(project)).is_some() {
+                alert.message.clear();
+            }
+        }
+        seen
     }
 
     pub(crate) fn since_handover(&self, state: &State, node: &Node) -> Node {

@@ -11,6 +11,9 @@
   // The member applies these to each row, so a change loads the page again.
   const view = { select: query.get("select") || "", group: query.get("group") || "" };
   const FILTERS = {
+    free: (node) => node.free,
+    leased: (node) => node.leased,
+    unfit: (node) => node.unfit,
     attention: (node) => node.problem || node.late,
     failed: (node) => node.phase === "failed",
     maintenance: (node) => node.maintenance,
@@ -29,6 +32,7 @@
 
   function described(node) {
     const parts = [node.label, `${states[node.state].name} for ${live.long(Date.now() - node.since)}`];
+    if (node.owner) parts.push(node.owner);
     if (node.what) parts.push(`waits for ${node.what}`);
     if (node.conductor) parts.push(`conductor ${node.conductor}`);
     if (node.problem) parts.push(node.problem);
@@ -45,6 +49,7 @@
       id, name, version, state: place, since, group, class: cls, conductor, what, waitSince, until,
       power, image, address, hardware, problem, owner, allocation, section, why: problem || what,
       label: name || id, phase: flags & 4 ? "failed" : states[place].phase, maintenance: flags & 1, error: flags & 2,
+      free: flags & 8, leased: flags & 16, unfit: flags & 32,
       sought: `${name.toLowerCase()} ${id}`, terms,
     });
   }
@@ -165,6 +170,7 @@
     chip.append(make("span", { className: "mark", ariaHidden: "true", textContent: states.find((it) => it.phase === node.phase).mark }), states[node.state].name);
     cell(chip);
     if (node.maintenance) line.lastChild.append(" ", make("span", { className: "chip", textContent: "maintenance" }));
+    if (node.unfit) line.lastChild.append(" ", make("span", { className: "chip failed", textContent: "unfit" }));
     const at = new Date(node.since).toISOString();
     const since = make("time", { dateTime: at, title: at, textContent: live.long(Date.now() - node.since) });
     since.dataset.relative = "for";

@@ -31,13 +31,13 @@ const live = (() => {
     if (!place) return;
     // What a person has opened or is at stays so.
     const open = [...place.querySelectorAll("details[open][data-key]")].map((it) => it.dataset.key);
-    const links = () => [...place.querySelectorAll("a, button, summary")];
+    const links = () => [...place.querySelectorAll("a, button, summary, .scroll")];
     const at = links().indexOf(document.activeElement);
-    const scrolled = [...place.querySelectorAll(".scroll")].map((it) => it.scrollLeft);
+    const scrolled = [...place.querySelectorAll(".scroll")].map((it) => [it.scrollLeft, it.scrollTop]);
     place.innerHTML = html;
     for (const key of open) place.querySelector(`details[data-key="${CSS.escape(key)}"]`)?.setAttribute("open", "");
     if (at >= 0) links()[at]?.focus({ preventScroll: true });
-    place.querySelectorAll(".scroll").forEach((it, place) => { it.scrollLeft = scrolled[place] || 0; });
+    place.querySelectorAll(".scroll").forEach((it, place) => it.scrollTo(...scrolled[place] ?? [0, 0]));
     times(place);
   }
 

@@ -14,7 +14,7 @@ class NodeMap {
     matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => this.draw());
   }
 
-  // Groups in their order: [{ name, nodes: [{ phase, faded, maintenance, late, ... }] }].
+  // Groups in their order: [{ name, nodes: [{ phase, leased, unfit, faded, maintenance, late, ... }] }].
   show(groups) {
     const wanted = new Set(groups.map((group) => group.name));
     for (const [name, group] of this.groups) {
@@ -119,14 +119,23 @@ class NodeMap {
     const inner = size - 3, left = x + 1, top = y + 1;
     context.clearRect(x, y, size, size);
     context.globalAlpha = node.faded ? 0.15 : 1;
-    context.fillStyle = context.strokeStyle = this.colours[node.phase];
+    context.fillStyle = context.strokeStyle = this.colours[node.unfit ? "failed" : node.phase];
     context.lineWidth = 1.5;
-    switch (node.phase) {
+    switch (node.unfit ? "unfit" : node.phase) {
+      case "unfit":
+        context.beginPath();
+        context.moveTo(left + inner / 2, top);
+        context.lineTo(left + inner, top + inner);
+        context.lineTo(left, top + inner);
+        context.fill();
+        break;
       case "active":
         context.fillRect(left, top, inner, inner);
         break;
       case "ready":
         context.strokeRect(left + 0.75, top + 0.75, inner - 1.5, inner - 1.5);
+        context.fillStyle = this.colours.active;
+        if (node.leased) context.fillRect(left + inner * 0.27, top + inner * 0.27, inner * 0.46, inner * 0.46);
         break;
       case "busy":
         context.strokeRect(left + 0.75, top + 0.75, inner - 1.5, inner - 1.5);
@@ -144,7 +153,7 @@ class NodeMap {
         context.lineTo(left + 1, top + inner - 1);
         context.stroke();
     }
-    if (node.late || (node.problem && node.phase !== "failed")) {
+    if (node.late || (node.problem && node.phase !== "failed" && !node.unfit)) {
       // The gap around the corner keeps it visible on any colour.
       context.clearRect(left + inner * 0.35, top, inner * 0.65, inner * 0.65);
       context.fillStyle = node.maintenance ? this.colours.ground : this.colours.failed;

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use bessemer_domain::identity::MachineHealth;
 use bessemer_domain::node::{Node, ProvisionState};
 use bessemer_domain::{Reason, State, plan};
 use bessemer_wire::redact;
@@ -31,7 +30,6 @@ pub(super) fn reasons(state: &State, node: &Node) -> String {
         ("", cause) => cause,
         (reason, cause) => format!("{cause} ({reason})"),
     });
-    let health = node.machine.health.filter(|it| *it != MachineHealth::Ok);
     let others = [
         (state.is_held(node.id), "held since a restore"),
         (state.duplicate(node.id).is_some(), "another node has its machine"),
@@ -39,7 +37,13 @@ pub(super) fn reasons(state: &State, node: &Node) -> String {
         ([CleanHold, DeployHold, ServiceHold].contains(&node.provision.state), "waits for unhold"),
     ];
     let mut reasons: Vec<_> = failed.into_iter().collect();
-    reasons.extend(health.map(|it| format!("health is {}", it.as_str())));
+    let mut alerts = Vec::from_iter(&node.machine.alerts);
+    alerts.sort_by_key(|(_, alert)| Reverse(alert.severity));
+    for (source, alert) in alerts {
+        let message = headline(&redact::text(&alert.message));
+        reasons.push(format!("{} alert from {source}: {message}", alert.severity.as_str()));
+    }
+    reasons.extend(node.spec.retired.as_ref().map(|_| "retired".to_owned()));
     reasons.extend(node.maintenance.as_ref().map(|it| match it.reason.as_str() {
         "" => "in maintenance".to_owned(),
         reason => format!("in maintenance: {}", redact::text(reason)),

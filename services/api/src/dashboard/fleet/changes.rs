@@ -40,7 +40,7 @@ struct RecordSubject {
 /// The nodes that a range of events affects.
 enum Touched {
     Some(BTreeSet<NodeId>),
-    /// The ring changed, or there were too many events to read.
+    /// The ring or a setting changed, or there were too many events to read.
     Any,
 }
 
@@ -155,14 +155,15 @@ impl Follower {
             for stored in &batch {
                 match serde_json::from_slice(&stored.record) {
                     Ok(RecordSubject { subject: Subject::Node(id) }) => drop(nodes.insert(id)),
-                    Ok(RecordSubject { subject: Subject::Conductor(_) }) | Err(_) => {
+                    Ok(RecordSubject { subject: Subject::Conductor(_) | Subject::Cluster })
+                    | Err(_) => {
                         return Touched::Any;
                     }
                     Ok(RecordSubject { subject: Subject::Allocation(id) }) => {
                         let ledger = &self.dashboard.api.ledger;
                         nodes.extend(ledger.look(|state| state.allocation(id)?.outcome.node()));
                     }
-                    Ok(RecordSubject { subject: Subject::Cluster | Subject::Template(_) })
+                    Ok(RecordSubject { subject: Subject::Template(_) })
                         if self.view.mentions(Field::Drift) =>
                     {
                         return Touched::Any;
@@ -183,6 +184,7 @@ impl Follower {
         let state = self.dashboard.api.ledger.state();
         let sections = [
             attention::causes(&state, self.view.nodes(&state), self.may_act),
+            super::capacity::tables(&state, &Vec::from_iter(self.view.nodes(&state))),
             super::charts(&self.dashboard),
             layout::standing(&self.dashboard.api),
         ];

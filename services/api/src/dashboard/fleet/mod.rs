@@ -1,6 +1,7 @@
 //! The fleet: every node as a cell of a map, and as a line of a list.
 
 mod attention;
+mod capacity;
 mod changes;
 mod row;
 mod table;
@@ -27,7 +28,10 @@ use super::problem::Problem;
 use super::{Dashboard, Shared, live as stream};
 
 /// The filters beside the provision states: name, title and style.
-const FILTERS: [(&str, &str, &str); 3] = [
+const FILTERS: [(&str, &str, &str); 6] = [
+    ("free", "free", "ready"),
+    ("leased", "leased", "active"),
+    ("unfit", "unfit", "failed"),
     ("attention", "need attention", "failed"),
     ("failed", "failed", "failed"),
     ("maintenance", "in maintenance", ""),
@@ -40,6 +44,7 @@ fn passes(filter: &str, state: &ClusterState, node: &Node) -> bool {
         "attention" => {
             !attention::reasons(state, node).is_empty() || attention::is_late(state, node)
         }
+        "free" | "leased" | "unfit" => filter == state.availability(node).as_str(),
         "failed" => node.has_failed(),
         "maintenance" => node.maintenance.is_some(),
         name => name == node.provision.state.as_str(),
@@ -107,6 +112,7 @@ pub(super) async fn page(
             }
             (layout::placed(&attention::causes(&state, view.nodes(&state), may_act(&who))))
         }
+        (layout::placed(&capacity::tables(&state, &Vec::from_iter(view.nodes(&state)))))
         (table::table(&state, &search, &view, may_act(&who)))
         (layout::placed(&charts(&dashboard)))
     };

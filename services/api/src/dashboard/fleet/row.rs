@@ -1,6 +1,8 @@
 //! The compact form of a node for the map and the table.
 
 use bessemer_domain::bmc::PowerState;
+use bessemer_domain::fitness::Availability;
+use bessemer_domain::inspection::Inventory;
 use bessemer_domain::node::{HardwareType, Node, ProvisionState};
 use bessemer_domain::{State, Timestamp, plan};
 use bessemer_wire::{quantity, redact};
@@ -25,7 +27,7 @@ pub(super) fn snapshot(state: &State, view: &View) -> Value {
 
 /// `[id, name, version, state, since, group, class, conductor, flags, what it waits for, since,
 /// until, details, search terms, group on the map]`. Times are milliseconds since 1970, or 0 for
-/// none. Flags: 1 in maintenance, 2 has an error, 4 is drawn as failed.
+/// none. Flags: 1 in maintenance, 2 has an error, 4 is drawn as failed, 8 free, 16 leased, 32 unfit.
 pub(super) fn row(state: &State, view: &View, node: &Node) -> Value {
     let wait = plan::queries::waiting_on(state, node);
     let (what, since, until) = match &wait {
@@ -37,7 +39,13 @@ pub(super) fn row(state: &State, view: &View, node: &Node) -> Value {
     let place = ProvisionState::ALL.iter().position(|known| *known == node.provision.state);
     let flags = u8::from(node.maintenance.is_some())
         | u8::from(node.last_error.is_some()) << 1
-        | u8::from(Phase::of_node(node) == Phase::Failed) << 2;
+        | u8::from(Phase::of_node(node) == Phase::Failed) << 2
+        | match state.availability(node) {
+            Availability::Free => 8,
+            Availability::Leased => 16,
+            Availability::Unfit => 32,
+            Availability::Other => 0,
+        };
     json!([
         node.id.to_string(),
         node.name.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -95,8 +103,13 @@ pub(super) fn details(state: &State, node: &Node) -> [String; 7] {
         .inventory
         .as_ref()
         .map(|it| format!("{} CPUs, {}", it.cpu_count, quantity::bytes(it.memory_bytes)));
+    let gpus = match node.inventory.as_deref().map(Inventory::gpu_count) {
+        None | Some(0) => String::new(),
+        Some(1) => "1 GPU".to_owned(),
+        Some(count) => format!("{count} GPUs"),
+    };
     let hardware: Vec<_> =
-        product.into_iter().chain(size).filter(|part| !part.is_empty()).collect();
+        product.into_iter().chain([gpus]).chain(size).filter(|part| !part.is_empty()).collect();
     [
         node.power
             .state

@@ -136,7 +136,7 @@ fn line(state: &State, node: &Node, may_act: bool) -> Markup {
         tr {
             @if may_act { td { input type="checkbox" form="selection" name="node" value=(node.id) aria-label=(format!("Select {}", node.label())); } }
             td { a href=(format!("/nodes/{}", node.id)) { (node.label()) } }
-            td { (layout::chip(Phase::of_node(node), node.provision.state.as_str())) @if node.maintenance.is_some() { " " span.chip { "maintenance" } } }
+            td { (layout::chip(Phase::of_node(node), node.provision.state.as_str())) @if node.maintenance.is_some() { " " span.chip { "maintenance" } } @if state.unfit_by(node).is_some() { " " span.chip.failed { "unfit" } } }
             td.right { (layout::lasting(Some(&time::to_proto(node.provision.since)))) }
             @for (cell, (key, _)) in cells(state, node).iter().zip(COLUMNS).skip(3) { td.why[key == "why"] { (cell) } }
         }

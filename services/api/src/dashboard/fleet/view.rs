@@ -8,7 +8,7 @@ use bessemer_domain::selector::{Field, NodeKey, Selector};
 use bessemer_domain::{Invalid, State};
 use bessemer_wire::filter::selector_from_proto;
 use bessemer_wire::redact;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Search;
 
@@ -45,17 +45,10 @@ impl View {
     /// The title of the node's group on the map.
     pub(super) fn group_of(&self, state: &State, node: &Node) -> String {
         let Some(key) = &self.group else { return String::new() };
-        let mut title = json!(state.values_of(key, node).join(", "));
-        if title == "" {
-            return format!("no {key}");
+        match state.values_of(key, node).join(", ") {
+            title if title.is_empty() => format!("no {key}"),
+            title => redact::value_of_key(&key.to_string(), &title),
         }
-        // The name of any key on the path can make the value a secret.
-        for name in key.to_string().split('.') {
-            let mut named = json!({ name: title });
-            redact::value(&mut named);
-            title = named[name].take();
-        }
-        title.as_str().unwrap_or_default().to_owned()
     }
 
     /// The keys to group by: those that nodes have in `extra`, and then the fields.

@@ -2,7 +2,7 @@
 
 use bessemer_proto::v1;
 use bessemer_wire::deployment::raw_digest;
-use bessemer_wire::{json, quantity, redact};
+use bessemer_wire::{fitness, json, quantity, redact};
 use maud::{Markup, html};
 
 use super::NodeData;
@@ -23,6 +23,8 @@ pub(super) fn head(known: &NodeData, may_act: bool) -> Markup {
             @if !status.target_provision_state.is_empty() { span.note { "on its way to " (status.target_provision_state) } }
             span.note { "for " (lasting(status.provision_state_since.as_ref())) }
             span.chip { (power(&status)) }
+            @if status.availability == "unfit" { span.chip.failed { "unfit" } }
+            @if let Some(spec) = known.node.spec.as_ref().filter(|spec| !spec.lessee.is_empty()) { span.chip { "leased to " (spec.lessee) } }
             a href=(format!("/nodes/{}/erase-report", metadata.id)) { "Erase report" }
             @if may_act { a href=(format!("/nodes/{}/logs", metadata.id)) { "Logs" } }
             @if status.maintenance { span.chip.busy { "maintenance: " (status.maintenance_reason) } }
@@ -36,6 +38,12 @@ pub(super) fn head(known: &NodeData, may_act: bool) -> Markup {
                     a.button href=(format!("/nodes/{}/{}", metadata.id, action.name())) { (action.title()) "…" }
                 }
             }
+        }
+        @for alert in &status.alerts {
+            div.panel.alert.problem[alert.severity == "critical"] { p {
+                b { @if alert.severity == "critical" { "Critical alert" } @else { "Warning" } " from " (alert.source) ": " }
+                (alert.message) " " span.note { "for " (lasting(alert.since.as_ref())) }
+            } }
         }
         @for warning in &status.warnings { p { b { "Warning: " } (with_code(warning)) } }
         @for step in status.plan.iter().flat_map(|plan| &plan.steps) {
@@ -124,11 +132,18 @@ pub(super) fn facts(known: &NodeData) -> Markup {
                     ("Driver", text(&spec.driver)),
                     ("Model", text(format!("{} {}", status.vendor, status.product).trim())),
                     ("Health", super::health::chip(&status.health)),
+                    ("Last checked", ago(status.fitness_checked_at.as_ref())),
+                    ("Serial number", text(&status.serial_numbers.join(", "))),
+                    ("Firmware drift", text(&status.drift)),
+                    ("Rollout", with_code(&fitness::describe_turn(&status))),
                     ("Conductor", text(&status.conductor)),
                     ("Claimed by", text(claim.as_deref().unwrap_or_default())),
                     ("Conductor group", text(&spec.conductor_group)),
                     ("Resource class", text(&spec.resource_class)),
                     ("Owner", text(&spec.owner)),
+                    ("Lessee", text(&spec.lessee)),
+                    ("Allocation", text(&status.allocation_name)),
+                    ("Traits", text(&spec.traits.join(", "))),
                     ("Description", text(&spec.description)),
                     ("Deploy interface", text(&spec.deploy_interface)),
                     ("Ports", html! { @for port in &known.ports { code { (port) } " " } }),
@@ -250,7 +265,18 @@ fn inventory(inventory: &v1::Inventory) -> Markup {
                 ("Serial", text(&inventory.system_serial)),
                 ("CPU", text(&cpu)),
                 ("Memory", text(&quantity::bytes(inventory.memory_bytes))),
+                ("GPUs", text(&fitness::gpus(inventory))),
             ]))
+            @if let Some(details) = inventory.details.as_ref().filter(|details| !details.modules.is_empty()) {
+                details data-key="modules" { summary { "Processors, GPUs and memory modules" }
+                    div.scroll tabindex="0" { table {
+                        thead { tr { th { "Slot" } th { "Kind" } th { "Model" } th { "Serial" } } }
+                        tbody { @for module in &details.modules { tr {
+                            td { (module.slot) } td { (module.kind) } td { (module.model) } td { (module.serial) }
+                        } } }
+                    } }
+                }
+            }
             div.scroll tabindex="0" { table {
                 thead { tr { th { "Disk" } th.right { "Size" } th { "Model" } th { "Serial" } } }
                 tbody { @for disk in &inventory.disks { tr {

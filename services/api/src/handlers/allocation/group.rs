@@ -1,11 +1,12 @@
 //! Requests that create, renew or delete several allocations in one command.
 
 use std::collections::BTreeSet;
+use std::iter::repeat_with;
 
 use bessemer_domain::allocation::{Allocation, CANDIDATE_NODES_MAX, GROUP_SIZE_MAX};
 use bessemer_domain::model::ids::AllocationId;
 use bessemer_domain::{CommandBody, Invalid, RequestError, State, Subject};
-use bessemer_proto::v1;
+use bessemer_proto::{message, v1};
 use bessemer_wire::allocation;
 use uuid::Uuid;
 
@@ -24,12 +25,19 @@ impl Api {
     ) -> Result<v1::AllocateNodesResponse, RequestError> {
         let (caller, request) = requester.identify("allocate_nodes", request)?;
         let project = requester.who.project();
+        let new_id = || AllocationId::new(Uuid::now_v7());
         let body = |state: &State| {
+            if !request.group.is_empty() {
+                let allocations =
+                    repeat_with(new_id).take(allocation::growth_from_proto(&request)?).collect();
+                find_all(project, state, &[], &request.group)?;
+                let (group, ttl_seconds) = (request.group.clone(), request.ttl_seconds);
+                return Ok(CommandBody::GrowGroup { group, allocations, ttl_seconds });
+            }
             let candidates = request.spec.iter().flat_map(|spec| &spec.candidate_nodes);
             let candidates = candidates.take(CANDIDATE_NODES_MAX + 1);
             let candidates = candidates.map(|it| node_id(project, state, it));
             let candidates = candidates.collect::<Result<_, _>>()?;
-            let new_id = || AllocationId::new(Uuid::now_v7());
             let mut group = allocation::group_from_proto(&request, candidates, new_id)?;
             bind_to_project(project, state, &mut group.spec.owner, None)?;
             Ok(CommandBody::AllocateNodes { request: Box::new(group) })
@@ -39,15 +47,57 @@ impl Api {
         self.ledger.look(|state| {
             // A late retry must not report a group of which a part has ended.
             let whole = state.membership(first).and_then(|it| {
-                let members = state.allocation_group(&it.group);
+                let mut members = state.allocation_group(&it.group);
+                let numbers = it.number..=it.size;
+                members.retain(|member| {
+                    member.membership.iter().any(|it| numbers.contains(&it.number))
+                });
                 let is_seen = members.iter().all(|it| project::sees_allocation(project, state, it));
-                (is_seen && members.len() == it.size).then(|| v1::AllocateNodesResponse {
-                    allocations: messages(state, &members),
-                    group: it.group.clone(),
+                (is_seen && members.len() == request.count.unwrap_or(1) as usize).then(|| {
+                    v1::AllocateNodesResponse {
+                        allocations: messages(state, &members),
+                        group: it.group.clone(),
+                    }
                 })
             });
             let name = if request.name.is_empty() { first.to_string() } else { request.name };
             whole.ok_or_else(|| RequestError::not_found("complete allocation group", &name))
+        })
+    }
+
+    pub(crate) async fn replace_allocation(
+        &self,
+        requester: &Requester,
+        request: v1::ReplaceAllocationRequest,
+    ) -> Result<v1::ReplaceAllocationResponse, RequestError> {
+        let (caller, request) = requester.identify("replace_allocation", request)?;
+        let project = requester.who.project();
+        let mut old = None;
+        let body = |state: &State| {
+            let found = find(project, state, &request.allocation)?;
+            old = found.outcome.node();
+            let reason = Some(request.reason.clone()).filter(|reason| !reason.is_empty());
+            Ok(CommandBody::ReplaceAllocation {
+                allocation: changeable(project, state, found)?,
+                reason,
+            })
+        };
+        self.submit_once(caller, body).await?;
+        self.ledger.look(|state| {
+            let moved = find(project, state, &request.allocation)?;
+            let old =
+                old.filter(|id| moved.outcome.node() != Some(*id)).and_then(|id| state.node(id));
+            let warning = old.filter(|node| node.deployment.is_some()).map(|node| {
+                format!(
+                    "node {} still runs its system, under the same name and address; undeploy it \
+                     before you deploy the new node",
+                    node.label()
+                )
+            });
+            Ok(message!(v1::ReplaceAllocationResponse {
+                allocation: Some(allocation::with_details(state, moved)),
+                warnings: Vec::from_iter(warning),
+            }))
         })
     }
 

@@ -44,6 +44,10 @@ fn nodes(seen: &Observations) -> Vec<Finding> {
         let mut group = |severity, what: String, advice: String| {
             groups.entry((severity, what, advice)).or_default().push(label);
         };
+        for alert in status.alerts.iter().filter(|alert| alert.severity == "critical") {
+            let what = format!("with a critical alert from `{}`", alert.source);
+            group(Severity::Warning, what, "`bessemer node show` has the alert".to_owned());
+        }
         let waiting = status.waiting_on.as_ref();
         let is_late =
             waiting.and_then(|it| it.until).and_then(|until| SystemTime::try_from(until).ok());

@@ -1,6 +1,7 @@
 //! Pages and selections of nodes.
 
 use bessemer_access::Who;
+use bessemer_domain::fitness::queries::{Counts, count_by};
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::node::Node;
 use bessemer_domain::node::queries::{check_selector, of_selector};
@@ -9,11 +10,14 @@ use bessemer_domain::selector::{NodeKey, Selector};
 use bessemer_domain::{Cause, Invalid, RequestError, State};
 use bessemer_proto::{message, v1};
 use bessemer_secrets::has_unsealed;
-use bessemer_wire::filter;
+use bessemer_wire::{filter, redact};
 
 use crate::handlers::api::{Api, Freshness};
 use crate::handlers::caller::Requester;
 use crate::handlers::{page, project};
+
+/// The most keys by which nodes are counted.
+const KEYS_MAX: usize = 8;
 
 impl Api {
     pub(super) async fn node_page(
@@ -70,6 +74,31 @@ impl Api {
             });
         let warnings = judge_selector(project, &state, &filter.selector, impact)?;
         Ok(message!(v1::SelectNodesResponse { nodes: nodes.collect(), unallocated, warnings }))
+    }
+
+    pub(crate) async fn count_nodes(
+        &self,
+        requester: &Requester,
+        request: v1::CountNodesRequest,
+    ) -> Result<v1::CountNodesResponse, RequestError> {
+        if request.keys.len() > KEYS_MAX {
+            return Err(Invalid::new("keys", "", format!("are more than {KEYS_MAX}")).into());
+        }
+        let keys = request.keys.iter().map(|key| key.parse::<NodeKey>());
+        let keys = keys
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|it| Invalid { field: "keys".to_owned(), ..it })?;
+        let filter = Filter::try_new(request.filter.unwrap_or_default())?;
+        let (project, state) = (requester.who.project(), self.state(Freshness::Latest).await?);
+        let nodes = state.nodes().filter(|node| filter.matches(project, &state, node));
+        let seen = Vec::from_iter(nodes.map(|node| project::view(project, &state, node)));
+        let rows = count_by(&state, seen.iter().map(|node| &**node), &keys);
+        let row = |(values, [free, leased, unfit, other]): (Vec<String>, Counts)| {
+            let shown =
+                request.keys.iter().zip(values).map(|(key, it)| redact::value_of_key(key, &it));
+            message!(v1::NodeCount { values: shown.collect(), free, leased, unfit, other })
+        };
+        Ok(message!(v1::CountNodesResponse { counts: rows.into_iter().map(row).collect() }))
     }
 
     pub(crate) fn listed(

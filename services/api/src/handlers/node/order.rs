@@ -26,6 +26,8 @@ pub(crate) struct OrderRequest {
     pub(crate) allocation: Option<AllocationCondition>,
     /// The facts of previews. If there are any, one must be this node's.
     pub(crate) expected_facts: Vec<String>,
+    /// See [`Order::keeps_offer`].
+    pub(crate) keeps_offer: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -51,7 +53,14 @@ impl OrderRequest {
     /// A request without further conditions. A `version` of 0 stands for any.
     pub(crate) fn new(node: String, version: u64, action: Requested) -> Self {
         let version = super::expected(version);
-        Self { node, action, version, allocation: None, expected_facts: Vec::new() }
+        Self {
+            node,
+            action,
+            version,
+            allocation: None,
+            expected_facts: Vec::new(),
+            keeps_offer: false,
+        }
     }
 }
 
@@ -133,7 +142,7 @@ impl Api {
         mut target: Target<'_>,
         request: OrderRequest,
     ) -> Result<(Order, Vec<String>), RequestError> {
-        let OrderRequest { action, version, allocation, expected_facts, .. } = request;
+        let OrderRequest { action, version, allocation, expected_facts, keeps_offer, .. } = request;
         let Target { requester, state, node, .. } = target;
         let project = requester.who.project();
         let facts = super::preview::own_facts(node, &expected_facts)?;
@@ -169,7 +178,7 @@ impl Api {
         if matches!(action, Action::Power { .. }) {
             check_holder(state, node.id)?;
         }
-        let mut order = Order { node: node.id, action, conditions };
+        let mut order = Order { node: node.id, action, conditions, keeps_offer };
         if let Some(facts) = facts {
             let unbound = self.sealed(Caller::once(String::new()), order.clone().into())?;
             order.conditions.preview = Some(bind(state, &unbound, facts));

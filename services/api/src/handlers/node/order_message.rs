@@ -127,6 +127,7 @@ pub(super) async fn parse(
     }
     request.allocation = allocation_condition(requester, state, &order, &request.node)?;
     request.expected_facts = order.expected_facts;
+    request.keeps_offer = order.keeps_offer;
     Ok(request)
 }
 
@@ -165,6 +166,7 @@ async fn parse_action(message: Message) -> Result<OrderRequest, RequestError> {
             let spec = v1::DeploymentSpec { image, root_device, partitions, ..Default::default() };
             deploy(DeployVerb::Stage, Some(spec)).await?
         }
+        Message::Manage(_) => Requested::Action(Action::Manage),
         Message::Undeploy(_) => Requested::Action(Action::Undeploy),
         Message::Provide(_) => Requested::Action(Action::Provide),
         Message::Inspect(_) => Requested::Action(Action::Inspect),

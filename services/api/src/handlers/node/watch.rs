@@ -8,7 +8,7 @@ use std::time::Duration;
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::node::Node;
-use bessemer_domain::{RequestError, Revision, State, Subject};
+use bessemer_domain::{Event, EventRecord, RequestError, Revision, State, Subject};
 use bessemer_ledger::StoreError;
 use bessemer_proto::v1;
 use futures::StreamExt;
@@ -177,7 +177,18 @@ impl Watcher {
             }
             for event in events.iter().take_while(|event| event.revision <= tip) {
                 after = event.revision;
-                let subject = record(event)?.subject;
+                let EventRecord { subject, event, .. } = record(event)?;
+                if let Event::RolloutNodeWaiting { node }
+                | Event::RolloutNodeReleased { node }
+                | Event::RolloutNodeSkipped { node, .. }
+                | Event::RolloutNodeEnded { node, .. } = event
+                {
+                    nodes.insert(node);
+                }
+                affects_all |= matches!(
+                    event,
+                    Event::RolloutCreated { .. } | Event::RolloutStateChanged { .. }
+                );
                 // These change a node's conductor, its hold, its drift, and what it waits for.
                 affects_all |= matches!(
                     subject,

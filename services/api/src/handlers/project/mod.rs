@@ -61,6 +61,10 @@ pub(crate) fn trim_status(
     if project.is_none() {
         return;
     }
+    let allocation = node.allocation.and_then(|id| state.allocation(id));
+    if allocation.is_some_and(|it| !sees_allocation(project, state, it)) {
+        status.allocation_name.clone_from(&status.allocation_id);
+    }
     if is_lessee(project, node) {
         status.survey.clear();
         status.missing_disks.clear();

@@ -17,8 +17,11 @@ pub(super) fn from_proto(
     request: &v1::CreateRolloutRequest,
 ) -> Result<RolloutOptions, RequestError> {
     let Some(spec) = &request.spec else { return Ok(RolloutOptions::default()) };
-    let mut options =
-        RolloutOptions { waits_for_release: spec.wait_for_release, ..RolloutOptions::default() };
+    let mut options = RolloutOptions {
+        waits_for_release: spec.wait_for_release,
+        release_within_seconds: Some(spec.release_within_seconds).filter(|seconds| *seconds > 0),
+        ..RolloutOptions::default()
+    };
     for name in &spec.runbooks {
         let runbook =
             state.runbook(name).ok_or_else(|| RequestError::not_found("runbook", name))?;

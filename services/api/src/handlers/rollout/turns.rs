@@ -1,6 +1,7 @@
 //! Releases and skips single nodes of a rollout.
 
 use bessemer_domain::model::ids::{NodeId, RolloutId};
+use bessemer_domain::rollout::queries::turn_of;
 use bessemer_domain::rollout::rules::stages;
 use bessemer_domain::{CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
@@ -9,6 +10,7 @@ use bessemer_wire::rollout;
 use super::find;
 use crate::handlers::api::{Api, Freshness};
 use crate::handlers::caller::Requester;
+use crate::handlers::project::check_change;
 use crate::handlers::reference::NodeReference;
 
 impl Api {
@@ -22,7 +24,11 @@ impl Api {
             let reason = "applies only to a skipped node; omit it";
             return Err(Invalid::new("reason", &request.reason, reason).into());
         }
-        let (rollout, node) = self.look(Freshness::Latest, |it| resolve(it, &request)).await??;
+        let look = |state: &State| match requester.who.project() {
+            None => resolve(state, &request),
+            project => resolve_for(project, state, &request),
+        };
+        let (rollout, node) = self.look(Freshness::Latest, look).await??;
         self.submit(caller, CommandBody::ReleaseTurn { rollout, node }).await?;
         self.committed_turn(rollout, node)
     }
@@ -62,4 +68,19 @@ fn resolve(
         name @ NodeReference::Name(_) => name.id(state)?,
     };
     Ok((find(state, &request.rollout)?.id, node))
+}
+
+/// To a project, a rollout exists only while its own node has a turn in it.
+fn resolve_for(
+    project: Option<&str>,
+    state: &State,
+    request: &v1::RolloutNodeRequest,
+) -> Result<(RolloutId, NodeId), RequestError> {
+    let node = request.node.parse::<NodeReference>()?.find_for(project, state)?.id;
+    let rollout = match (find(state, &request.rollout), turn_of(state, node)) {
+        (Ok(named), Some(turn)) if named.id == turn.rollout.id => named.id,
+        _ => return Err(RequestError::not_found("rollout", &request.rollout)),
+    };
+    check_change(project, state, node, &CommandBody::ReleaseTurn { rollout, node })?;
+    Ok((rollout, node))
 }

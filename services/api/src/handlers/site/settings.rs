@@ -6,7 +6,7 @@ use std::str::FromStr;
 use bessemer_domain::deployment::ImageDownloadSource;
 use bessemer_domain::site::settings::{self, Definition, Key};
 use bessemer_domain::site::{Origin, Site, SiteCommand};
-use bessemer_domain::{Invalid, RequestError, State};
+use bessemer_domain::{CommandBody, Invalid, RequestError, State};
 use bessemer_proto::{message, v1};
 use futures::future::try_join_all;
 
@@ -18,6 +18,10 @@ use crate::upstream::hosts;
 
 /// The prefixes of the settings that only host managers carry out.
 const OF_HOSTS: [&str; 3] = ["network_boot.", "backup.", settings::NATS_LIMIT.name];
+
+/// One member's file must not make the others delete events, enroll machines or send traces.
+const LOCAL_KEYS: [&str; 3] =
+    [settings::EVENT_RETENTION.name, settings::DISCOVERY_DRIVER.name, settings::OTLP_ENDPOINT.name];
 
 impl Api {
     /// The value of a setting for this member; `None` if it is off.
@@ -65,8 +69,25 @@ impl Api {
         secrets.retain(|it, value| !value.is_empty() || before.rotations.contains_key(it));
         try_join_all(secrets.into_iter().map(|(it, value)| self.rotate(&caller, it, value)))
             .await?;
-        self.change_site(caller, SiteCommand::Set { values }).await?;
+        // A value that is unset gives way to the file's at once, and not to the default first.
+        let uncovers_file =
+            values.iter().any(|(key, it)| it.is_none() && self.file_settings.contains_key(key));
+        let mut changes = vec![SiteCommand::Set { values }];
+        changes.extend(uncovers_file.then(|| self.report_of_settings()));
+        self.submit(caller, CommandBody::ChangeSite { changes }).await?;
+        self.refresh_access();
         Ok(self.settings_message(&self.ledger.state()))
+    }
+
+    /// The command that records the settings of this member's file.
+    pub(crate) fn report_of_settings(&self) -> SiteCommand {
+        let mut values = self.file_settings.clone();
+        values.retain(|key, _| !LOCAL_KEYS.contains(&key.as_str()));
+        SiteCommand::ReportSettings {
+            member: self.config.member_id,
+            values,
+            members: self.member_ids(),
+        }
     }
 
     /// A mistyped range must not stop DHCP on all hosts.
@@ -159,7 +180,13 @@ impl Api {
             }
             entry => entry,
         };
+        let online = state.conductors().filter(|conductor| conductor.online);
+        let mut of_conductors =
+            online.filter_map(|it| Some((&it.id, it.registration.settings.get(key)?)));
+        let of_conductor = of_conductors.next().filter(|_| origin == Origin::Default);
+        let value = of_conductor.map_or(value, |(_, value)| value);
         let source = match origin {
+            _ if let Some((id, _)) = of_conductor => format!("file of conductor {id}"),
             Origin::Command => "command".to_owned(),
             Origin::OwnFile => format!("file of member {}", self.config.member_id),
             Origin::FileOf(member) => format!("file of member {member}"),

@@ -122,7 +122,7 @@ const FIELDS: &[F] = &[
     }),
     F::new("disable_power_off", 95, |node, _| node.spec.disable_power_off.into()),
     F::new("health", 109, |node, _| {
-        node.machine.health.map_or(FieldValue::Nothing, |health| FieldValue::Text(health.as_str()))
+        node.health().map_or(FieldValue::Nothing, |health| FieldValue::Text(health.as_str()))
     }),
     F::new("console_enabled", 1, |node, _| node.spec.console_enabled.into()),
     // Links to subresources.

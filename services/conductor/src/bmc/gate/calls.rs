@@ -244,6 +244,14 @@ impl Bmc<'_> {
         self.machine.health().await
     }
 
+    pub(crate) async fn brief_health(&self) -> Result<HealthReport, HardwareError> {
+        self.machine.brief_health().await
+    }
+
+    pub(crate) async fn modules(&self) -> Result<Vec<hardware::Module>, HardwareError> {
+        self.machine.modules().await
+    }
+
     pub(crate) async fn update_firmware(
         &self,
         component: &str,

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
+use bessemer_runtime::monitor::label;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -92,9 +93,4 @@ fn level(health: &str) -> Option<u8> {
         .zip(["OK", "Warning", "Critical"])
         .find(|(_, name)| *name == health)
         .map(|(level, _)| level)
-}
-
-/// The encoder does not escape label values.
-fn label(text: &str) -> String {
-    text.replace(['"', '\\'], "_")
 }

@@ -1,5 +1,5 @@
 //! Reads the sensors and event logs of this conductor's nodes. They are soft state; only a change
-//! of the overall health is recorded.
+//! of the overall health or its cause is recorded.
 
 mod metrics;
 
@@ -158,6 +158,7 @@ async fn read(readings: Arc<Readings>, node: Node) {
     let report =
         timeout(limit, report).await.map_or_else(late, |it| it.map_err(|error| chain(&*error)));
     let health = report.as_ref().ok().and_then(|report| report.health).map(recorded);
+    let cause = report.as_ref().ok().and_then(HealthReport::cause);
     readings.nodes.send_modify(|nodes| {
         if let Some((_, latest)) = nodes.get_mut(&node.id) {
             *latest = report.map_or_else(
@@ -166,13 +167,14 @@ async fn read(readings: Arc<Readings>, node: Node) {
             );
         }
     });
-    if let Some(health) = health.filter(|health| node.machine.health != Some(*health)) {
+    if let Some(health) = health.filter(|health| node.is_new_health(*health, cause.as_deref())) {
         let Identity { id, incarnation } = &*readings.gate.cluster.own;
         let command = CommandBody::SyncHealth {
             node: node.id,
             conductor: id.clone(),
             incarnation: *incarnation,
             health,
+            cause,
         };
         if let Err(rejection) = readings.gate.cluster.propose(command).await {
             tracing::info!(node.id = %node.id, %rejection, "health not recorded");

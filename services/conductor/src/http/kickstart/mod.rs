@@ -187,7 +187,7 @@ fn variables(
             "uuid": node.id,
             "name": node.label(),
             // A node's name may have characters that Anaconda refuses in a host name.
-            "hostname": node.label().replace(['_', '~'], "-").trim_matches(['-', '.']),
+            "hostname": node.host_name().replace(['_', '~'], "-").trim_matches(['-', '.']),
             "properties": node.spec.properties,
             "extra": node.spec.extra,
             "resource_class": node.spec.resource_class,

@@ -50,10 +50,10 @@ pub(crate) async fn inventory(
     if session.kind.is_own()
         && context.cluster.replica.look(|state| awaits_lldp(state, &node, &inventory))
     {
-        inventory.keep_neighbours(&Box::pin(hear_switches(context, job)).await?);
+        inventory.keep_inspected(&Box::pin(hear_switches(context, job)).await?);
     }
     if let Some(earlier) = &node.inventory {
-        inventory.keep_neighbours(earlier);
+        inventory.keep_inspected(earlier);
     }
     Ok(inventory)
 }

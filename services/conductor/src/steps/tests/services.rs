@@ -105,6 +105,10 @@ struct WatchedSessions(Link, Sessions);
 
 #[tonic::async_trait]
 impl Agents for WatchedSessions {
+    fn current(&self, node: NodeId) -> Option<Session> {
+        self.1.current(node)
+    }
+
     async fn connected(&self, node: NodeId) -> Session {
         self.0.world.call("agent connection", self.1.connected(node)).await
     }

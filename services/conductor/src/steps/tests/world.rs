@@ -106,6 +106,7 @@ impl World {
             conductor_group: String::new(),
             hardware_types: ["redfish".to_owned()].into(),
             address: "http://c1".to_owned(),
+            settings: Default::default(),
         });
         self.apply(CommandBody::RegisterConductor { conductor: id.clone(), registration }).unwrap();
         self.log().conductor = Some(incarnation);

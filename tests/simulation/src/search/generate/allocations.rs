@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::allocation::GroupRequest;
+use bessemer_domain::fitness::Severity;
 use bessemer_domain::model::ids::AllocationId;
 
 use crate::search::run::{Role, Run};
@@ -21,6 +22,10 @@ pub(super) fn allocate(run: &mut Run) {
         ..GroupRequest::default()
     };
     request.spec.owner = run.node().map(|it| it.spec.tenant().to_owned()).unwrap_or_default();
+    // Only the operator can sell a node of the site.
+    if request.spec.owner.is_empty() && run.chance(30) {
+        run.pick(&["red", "blue"]).clone_into(&mut request.spec.owner);
+    }
     let selector = run.pick(&["resource_class=small", "trait!=CUSTOM_A", "name in (n0,n1)"]);
     request.placement.selector = selector.parse().expect("it is a valid selector");
     request.placement.same = "conductor".parse().ok().filter(|_| run.chance(20));
@@ -51,4 +56,26 @@ pub(super) fn delete(run: &mut Run) {
 pub(super) fn expire(run: &mut Run) {
     let allocations = some(run);
     send(run, Role::Service, CommandBody::ExpireAllocations { allocations });
+}
+
+pub(super) fn grow(run: &mut Run) {
+    let groups = run.state.allocations_after(None).filter_map(|it| it.membership.as_ref());
+    let mut groups = Vec::from_iter(groups.map(|membership| membership.group.clone()));
+    if groups.is_empty() || run.chance(5) {
+        groups.push("none".to_owned());
+    }
+    let (group, allocations) = (run.pick(&groups), vec![run.uuid().into()]);
+    send(run, Role::Operator, CommandBody::GrowGroup { group, allocations, ttl_seconds: None });
+}
+
+pub(super) fn replace(run: &mut Run) {
+    let allocation = run.pick_id(run.state.allocations_after(None).map(|it| it.id).collect());
+    send(run, Role::Operator, CommandBody::ReplaceAllocation { allocation, reason: None });
+}
+
+pub(super) fn set_alert(run: &mut Run) {
+    let severity = run.pick(&[None, None, None, Some(Severity::Warning), Some(Severity::Critical)]);
+    let alert = severity.map(|severity| (severity, "Xid 79".to_owned()));
+    let source = run.pick(&["dcgm", "dcgm", "replaced", "parts"]).to_owned();
+    send(run, Role::Operator, CommandBody::SetAlert { node: run.node_id(), source, alert });
 }

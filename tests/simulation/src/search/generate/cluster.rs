@@ -182,6 +182,7 @@ fn register(run: &mut Run, name: &str) {
         conductor_group: String::new(),
         hardware_types: ["redfish".to_owned()].into(),
         address: name.to_owned(),
+        settings: Default::default(),
     });
     run.report(CommandBody::RegisterConductor { conductor: conductor_id(name), registration });
 }

@@ -117,6 +117,9 @@ generators! {
     UpdateAllocation: 2 => resources::update_allocation;
     DeleteAllocation: 6 => resources::delete_allocation;
     AllocateNodes: 20 => allocations::allocate;
+    GrowGroup: 8 => allocations::grow;
+    ReplaceAllocation: 10 => allocations::replace;
+    SetAlert: 8 => allocations::set_alert;
     RenewAllocations: 6 => allocations::renew;
     DeleteAllocations: 4 => allocations::delete;
     ExpireAllocations: 12 => allocations::expire;

@@ -133,7 +133,13 @@ pub(super) fn sync_health(run: &mut Run) {
     let Some(node) = run.node() else { return };
     let (conductor, incarnation) = owner(run, &node);
     let health = run.pick(&[MachineHealth::Ok, MachineHealth::Critical]);
-    run.report(CommandBody::SyncHealth { node: node.id, conductor, incarnation, health });
+    run.report(CommandBody::SyncHealth {
+        node: node.id,
+        conductor,
+        incarnation,
+        health,
+        cause: None,
+    });
 }
 
 pub(super) fn sync_firmware(run: &mut Run) {

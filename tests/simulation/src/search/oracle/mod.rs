@@ -4,6 +4,7 @@
 //! that the core shows to a client. It calls no function of the core that holds a rule, so a wrong
 //! rule cannot agree with itself.
 
+pub(super) mod fitness;
 mod inheritance;
 pub(super) mod isolation;
 mod operations;
@@ -155,6 +156,9 @@ impl Oracle {
             let Subject::Node(id) = event.record.subject else { continue };
             let Some((old, new)) = before.node(id).zip(after.node(id)) else { continue };
             self.node_changed(&event.record.event, old, new, after, machines);
+        }
+        if let Err(violation) = fitness::check_allocated(events, after) {
+            self.fail(violation);
         }
         self.isolation.iter_mut().for_each(|it| it.follow(after, body));
         self.judge_isolation(after, machines);

@@ -216,6 +216,9 @@ impl<'a> Draft<'a> {
         } else if spec.deploy_steps != requested.deploy_steps {
             self.warnings.push(DELETION_LEFT_OUT.to_owned());
         }
+        if verb != DeployVerb::Stage {
+            state.add_drive_for_address(node, &mut spec)?;
+        }
         let mut order = Box::new(DeployOrder { content: facts.content(), ..spec.into() });
         if state.has_changed_hands(node) {
             order.labels = Some(state.inherited_labels(node, project, &self.from));

@@ -1,5 +1,7 @@
 //! Groups of allocations, their expiry, and the condition of an order on its node's allocation.
 
+mod member;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
