@@ -46,8 +46,8 @@ class Cuts(ReleaseCase):
         before = stored_events(copy)
         cluster.cli("cluster", "recover", "--data-dir", copy)
         (snapshot,) = copy.glob("snapshot-*")
-        nodes = read_json(snapshot)["nodes"]
-        return before, stored_events(copy), {it["id"]: (it["name"], it["spec"].get("extra")) for it in nodes.values()}
+        nodes = [record["node"] for record in read_json(snapshot)["records"].values()]
+        return before, stored_events(copy), {it["id"]: (it["name"], it["spec"].get("extra")) for it in nodes}
 
     def test_no_cut_loses_a_write_or_changes_a_whole_command(self):
         cluster, (_, second, *later) = self.unpack()

@@ -44,6 +44,12 @@ def state_of(directory, entry, late_keys):
     return {name: value for name, value in state.items() if name not in OF_THE_RUN}
 
 
+def remove_early_urls(state):
+    """0.4.0 took the URL of a conductor before its registration. Today a conductor announces it afterwards."""
+    for conductor in set(state.get("http_urls", {})) - set(state.get("conductors", {})):
+        del state["http_urls"][conductor]
+
+
 def allow_for_the_order(entry, expected, found):
     """0.4.0 restored first and raised the level later. Today the conversion comes first."""
     if entry["opened_by"] == "recover":
@@ -79,6 +85,7 @@ class OracleStates(ReleaseCase):
                     late_keys = reported(ORACLE, old) | reported(target, entry)
                     expected, found = state_of(ORACLE, old, late_keys), state_of(target, entry, late_keys)
                     allow_for_the_order(entry, expected, found)
+                    remove_early_urls(expected)
                     remove_data_labels(expected)
                     remove_data_labels(found)
                     self.assert_compatible(regressions(expected, found) or regressions(found, expected))

@@ -100,6 +100,14 @@ HELD = "the node is held since a restore; review `bessemer cluster holds`, then 
 
 STORED_OUTPUTS = [
     Correction(
+        ("2ab018ff",),
+        "three-hosts/expected.json",
+        ("outputs", "settings", "fast_track.enabled"),
+        frozen={"value": "", "source": "default"},
+        right={"value": "true", "source": "file of conductor host-1"},
+        reason="The listing showed the default although the conductors' files set the value.",
+    ),
+    Correction(
         ("93a28b3b", "37c133d1", "2ab018ff"),
         "level-6/restored/node-list.json",
         (lambda node: HELD in node["status"].get("warnings", []), "status", "warnings", lambda text: text == HELD),

@@ -43,7 +43,7 @@ pub enum Subject {
 
 impl Subject {
     /// The `KIND` in the text form.
-    pub(super) const fn kind(&self) -> &'static str {
+    pub(crate) const fn kind(&self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
             Self::Node(_) => "node",

@@ -34,13 +34,14 @@ impl<'a> Configuration<'a> {
     pub fn entry(self, name: &str) -> (&'a str, Origin) {
         match (self.site.settings.get(name), self.file.get(name)) {
             (Some(Setting { value, source: Source::Command }), _) => (value, Origin::Command),
-            (_, Some(own)) => (own, Origin::OwnFile),
-            (Some(Setting { value, source: Source::File(id) }), None) => {
+            // Members whose files agree all name the same one.
+            (Some(Setting { value, source: Source::File(id) }), own)
+                if own.is_none_or(|own| own == value) =>
+            {
                 (value, Origin::FileOf(*id))
             }
-            (Some(Setting { value, source: Source::FormerFile }), None) => {
-                (value, Origin::EarlierFile)
-            }
+            (_, Some(own)) => (own, Origin::OwnFile),
+            (Some(Setting { value, .. }), None) => (value, Origin::EarlierFile),
             (None, None) => (definition(name).map_or("", |it| it.default), Origin::Default),
         }
     }
