@@ -344,6 +344,41 @@ pub trait Bmc: Debug + Send + Sync {
         unsupported("restart its BMC or clear its jobs")
     }
 
+    /// Fails unless the BMC responds. Sends no login.
+    fn reach(&self) -> Outcome<'_, ()> {
+        unsupported("check a password")
+    }
+
+    /// Sends the login once, whatever became of earlier ones.
+    fn try_login(&self) -> Outcome<'_, crate::LoginAnswer> {
+        unsupported("check a password")
+    }
+
+    /// The login's own account. Read-only, and never repeats a login.
+    fn account(&self) -> Outcome<'_, crate::Account> {
+        unsupported("change its BMC's password")
+    }
+
+    /// Asks for a new password. Only [`Self::try_login`] shows the result, even after an error.
+    /// Other objects with the same login send nothing for a while.
+    fn change_password<'a>(
+        &'a self,
+        _account: &'a crate::Account,
+        _password: &'a str,
+        _entitled: FenceCheck<'a>,
+    ) -> Outcome<'a, ()> {
+        unsupported("change its BMC's password")
+    }
+
+    /// Changes those of the BMC's own settings that differ, and waits until it shows them.
+    fn change_bmc_settings<'a>(
+        &'a self,
+        _wanted: &'a crate::BmcSettings,
+        _entitled: FenceCheck<'a>,
+    ) -> Outcome<'a, ()> {
+        unsupported("change its BMC's settings")
+    }
+
     /// Reads or changes event subscriptions, which do not affect the machine. The result has the
     /// form of Ironic's vendor methods.
     fn subscriptions<'a>(

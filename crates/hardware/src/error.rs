@@ -10,6 +10,8 @@ pub(crate) const LOGIN_ADVICE: &str = "the BMC rejects the login";
 pub enum Reaction {
     /// It has rejected the credentials.
     RejectsLogin,
+    /// It has accepted the credentials, and serves nothing until the password is changed.
+    DemandsNewPassword,
     /// It has got the request, and has not answered in time.
     Silence,
     /// It has refused the request with this HTTP status.
@@ -48,6 +50,14 @@ pub enum HardwareError {
     Secret {
         /// Names the secret and a fix.
         reason: String,
+    },
+    /// No request is sent, because the BMC's password is not known for certain.
+    #[error("{reason}")]
+    LoginInDoubt {
+        /// Names the cause and a fix.
+        reason: String,
+        /// Whether the doubt may end without an operator.
+        retryable: bool,
     },
     /// The BMC is unreachable, refused the request, or sent an invalid response.
     #[error("BMC {address}: {request}: {answer}")]
@@ -112,6 +122,12 @@ impl HardwareError {
         matches!(self, Self::Bmc { reaction: Some(Reaction::RejectsLogin), retryable: false, .. })
     }
 
+    /// Whether the BMC serves nothing until the account has a new password.
+    #[must_use]
+    pub fn demands_new_password(&self) -> bool {
+        matches!(self, Self::Bmc { reaction: Some(Reaction::DemandsNewPassword), .. })
+    }
+
     /// Whether the request has timed out, so that the BMC may still carry it out.
     #[must_use]
     pub fn is_unanswered(&self) -> bool {
@@ -132,7 +148,7 @@ impl HardwareError {
                 !matches!(source.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied)
             }
             Self::Io { .. } => true,
-            Self::Bmc { retryable, .. } => *retryable,
+            Self::Bmc { retryable, .. } | Self::LoginInDoubt { retryable, .. } => *retryable,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use crate::BmcSettings;
 use crate::component::{Component, select};
 
 /// A machine's firmware, as its BMC reports it.
@@ -13,6 +14,8 @@ pub struct Firmware {
     pub secure_boot: Option<bool>,
     /// Each instance that has a version.
     pub components: Vec<Component>,
+    /// The BMC's own settings.
+    pub bmc_settings: BmcSettings,
 }
 
 impl Firmware {

@@ -6,6 +6,7 @@
 //!
 //! This crate is internal; programs should use `bessemer-client` and `bessemer-proto`.
 
+mod account;
 mod address;
 mod bmc;
 mod component;
@@ -27,6 +28,7 @@ mod ssh;
 mod system;
 mod update;
 
+pub use account::{Account, BmcSettings, LoginAnswer};
 pub use address::check_address;
 pub use bmc::{Bmc, BootDevice, FenceCheck, Indicator, NetworkProtocol, unclaimed};
 pub use component::{Component, Role};

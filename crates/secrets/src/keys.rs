@@ -28,6 +28,8 @@ pub(crate) struct Key {
     pub(crate) key: LessSafeKey,
     /// Derives the nonces of the values that must stay equal when they are sealed.
     pub(crate) nonces: hmac::Key,
+    /// Derives the passwords of BMCs.
+    pub(crate) passwords: hmac::Key,
     digest: String,
 }
 
@@ -174,9 +176,10 @@ fn key(line: &str) -> Option<Key> {
     }
     let key = UnboundKey::new(&CHACHA20_POLY1305, &bytes).ok()?;
     let digest = BASE64.encode(ring::digest::digest(&ring::digest::SHA256, &bytes));
-    let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &bytes), b"bessemer nonces");
-    let nonces = hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref());
-    Some(Key { id: id.to_owned(), key: LessSafeKey::new(key), nonces, digest })
+    let derived = |purpose| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &bytes), purpose);
+    let nonces = hmac::Key::new(hmac::HMAC_SHA256, derived(&b"bessemer nonces"[..]).as_ref());
+    let passwords = hmac::Key::new(hmac::HMAC_SHA256, derived(b"bessemer passwords").as_ref());
+    Some(Key { id: id.to_owned(), key: LessSafeKey::new(key), nonces, passwords, digest })
 }
 
 /// A new key as a line of the file, with a name of its own.

@@ -9,6 +9,7 @@
 
 mod config_drive;
 mod keys;
+mod password;
 mod private_text;
 mod pull_secret;
 mod registry;
@@ -19,6 +20,7 @@ mod values;
 
 pub use self::config_drive::{has_unsealed_drive, opened_drive, shown_drive};
 pub use self::keys::{InvalidKeyRing, KeyRing, generate_key};
+pub use self::password::stored_password;
 pub use self::private_text::{
     change_requested, has_unsealed_text, open_text, opened_whole, sealed_parts, shown_node,
 };

@@ -28,6 +28,7 @@ pub fn to_proto(
     v1::NodeFirmware {
         bios: Some(json::stored_to_proto(&firmware.bios)),
         secure_boot: firmware.secure_boot,
+        bmc_settings: Some(json::stored_to_proto(&firmware.bmc_settings.values().collect())),
         components: components.collect(),
         at: Some(time::to_proto(at)),
         revision: revision.0,
@@ -83,7 +84,8 @@ fn difference_to_proto(difference: Difference) -> v1::FirmwareDifference {
     let kind = match difference.item {
         FirmwareItem::Component(_) => "component",
         FirmwareItem::Setting(_) => "setting",
-        _ => "secure_boot",
+        FirmwareItem::SecureBoot => "secure_boot",
+        FirmwareItem::BmcSetting(_) => "bmc_setting",
     };
     message!(v1::FirmwareDifference {
         kind: kind.to_owned(),

@@ -240,6 +240,18 @@ pub fn describe(kind: &str, data: &Value) -> String {
                 found => format!("checked: health is {health}; found {}", parts(found)),
             }
         }
+        "node.password_change_begun" => "a new password is sent to the BMC".to_owned(),
+        "node.login_tried" => format!("trying the {} password", text("candidate")),
+        "node.login_accepted" => "the BMC accepts the stored password".to_owned(),
+        "node.login_rejected" => "the BMC rejects every password that it might have".to_owned(),
+        "node.password_changed" => "the BMC accepts its new password".to_owned(),
+        "node.password_recovery_requested" => {
+            format!(
+                "recovery of the password after {} changes requested",
+                data["derivation"]["changes"]
+            )
+        }
+        "node.password_revealed" => "the BMC's password was read".to_owned(),
         "node.withdrawn" => "withdrawn from the offer".to_owned(),
         "node.lease_started" => format!("leased to project {}", text("project")),
         "node.lease_ended" => format!("the lease of project {} ended", text("project")),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bessemer_client::Error;
 use bessemer_proto::v1::{
-    CompareSecretsRequest, GetNodeFirmwareRequest, GetNodeRequest, ListPortsRequest, Node,
-    NodeFirmware, PowerState, ValidateNodeRequest,
+    CompareSecretsRequest, CompareSecretsResponse, GetNodeFirmwareRequest, GetNodeRequest,
+    ListPortsRequest, Node, NodeFirmware, PowerState, ValidateNodeRequest,
 };
 use tonic::Code;
 
@@ -153,6 +153,7 @@ impl Reconciler<'_> {
         let request = GetNodeRequest { node: machine.name.clone(), ..GetNodeRequest::default() };
         let mut node = found(self.session.client.get_node(request).await)?;
         let mut verdict = Verdict::None;
+        let mut rotated = Vec::new();
         if let Some(node) = &mut node {
             if !machine.origin.is_empty() {
                 let recorded = origin_in(node.spec.as_ref().and_then(|it| it.extra.as_ref()));
@@ -164,7 +165,7 @@ impl Reconciler<'_> {
                     &machine.origin,
                 )?;
             }
-            self.remove_outdated_secrets(machine, node).await?;
+            rotated = self.remove_outdated_secrets(machine, node).await?;
             verdict = judge(&self.session.client, machine, node).await?;
         }
         let mut ports = Vec::new();
@@ -186,7 +187,12 @@ impl Reconciler<'_> {
         }
         let firmware = self.pending_firmware(machine, node.as_ref()).await?;
         let findings = Findings { ports, verdict, firmware };
-        let steps = difference::steps(machine, node.as_ref(), &findings)
+        // Not even a new address brings the manifest's password back.
+        let mut machine = machine.clone();
+        if let Some(info) = machine.spec.driver_info.as_mut().filter(|_| !rotated.is_empty()) {
+            info.fields.retain(|key, _| !rotated.contains(&format!("spec.driver_info.{key}")));
+        }
+        let steps = difference::steps(&machine, node.as_ref(), &findings)
             .map_err(|reason| Failure::refused(format!("node {} {reason}", machine.name)))?;
         Ok(NodeDiff { node, steps, findings })
     }
@@ -208,26 +214,32 @@ impl Reconciler<'_> {
     }
 
     /// Removes the masks of secrets that differ from our copy, so that the plan sets them.
+    /// Returns the paths of those that Bessemer has set itself.
     async fn remove_outdated_secrets(
         &self,
         machine: &Machine,
         node: &mut Node,
-    ) -> Result<(), Failure> {
+    ) -> Result<Vec<String>, Failure> {
         let Some(spec) = node.spec.as_mut().filter(|it| shares_secrets(&machine.spec, it)) else {
-            return Ok(());
+            return Ok(Vec::new());
         };
         let mut request = CompareSecretsRequest::default();
         request.node.clone_from(&machine.name);
         request.spec = Some(machine.spec.clone());
-        let paths = match self.session.client.compare_secrets(request).await {
+        let CompareSecretsResponse { paths, rotated_paths, .. } = match self
+            .session
+            .client
+            .compare_secrets(request)
+            .await
+        {
             Err(Error::Refused(it)) if it.code == Code::PermissionDenied => {
                 self.uncompared.call_once(|| eprintln!(
                     "note: stored passwords are kept, because comparing them needs the operator role \
                      without a project; `bessemer node set` changes one"
                 ));
-                return Ok(());
+                return Ok(Vec::new());
             }
-            compared => compared?.paths,
+            compared => compared?,
         };
         for (field, object) in
             [("driver_info", &mut spec.driver_info), ("instance_info", &mut spec.instance_info)]
@@ -236,6 +248,6 @@ impl Reconciler<'_> {
                 object.fields.retain(|key, _| !paths.contains(&format!("spec.{field}.{key}")));
             }
         }
-        Ok(())
+        Ok(rotated_paths)
     }
 }

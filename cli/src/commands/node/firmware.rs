@@ -33,7 +33,8 @@ const FIRMWARE: View<NodeFirmware> = View {
             ("Last read", format!("{} ago{stale}", quantity::age(it.read_at.as_ref(), now))),
             ("Components", lines(components)),
             ("Secure boot", secure_boot.to_owned()),
-            ("BIOS settings", lines(settings(it))),
+            ("BMC settings", lines(settings(it, "bmc_settings"))),
+            ("BIOS settings", lines(settings(it, "bios"))),
         ]
     },
 };
@@ -42,8 +43,8 @@ fn lines(lines: impl Iterator<Item = String>) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-fn settings(firmware: &NodeFirmware) -> impl Iterator<Item = String> {
-    let Value::Object(settings) = json(firmware)["bios"].take() else {
+fn settings(firmware: &NodeFirmware, field: &str) -> impl Iterator<Item = String> + use<> {
+    let Value::Object(settings) = json(firmware)[field].take() else {
         return Vec::new().into_iter();
     };
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bessemer_proto::message;
-use bessemer_proto::v1::GetNodeLogsRequest;
+use bessemer_proto::v1::{GetConsoleLogRequest, GetNodeLogsRequest};
 use bessemer_wire::logs::{SOURCES, to_text};
 
 use crate::failure::Failure;
@@ -23,7 +23,10 @@ pub(crate) struct Logs {
     /// Show only the lines of these sources.
     #[arg(long, value_delimiter = ',', value_parser = SOURCES)]
     source: Vec<String>,
-    /// Print new lines until the operation ends.
+    /// Show the serial console of the deployed system, which `node console --record on` keeps.
+    #[arg(long, conflicts_with_all = ["operation", "source"])]
+    console: bool,
+    /// Print new lines until the operation or the recording ends.
     #[arg(long, short)]
     follow: bool,
 }
@@ -35,7 +38,15 @@ impl Logs {
         let mut reported = BTreeSet::new();
         let mut has_lines = false;
         loop {
-            let mut logs = session.client.get_node_logs(request.clone()).await?;
+            let mut logs = if self.console {
+                let GetNodeLogsRequest { node, cursor, .. } = request.clone();
+                session
+                    .client
+                    .get_console_log(message!(GetConsoleLogRequest { node, cursor }))
+                    .await?
+            } else {
+                session.client.get_node_logs(request.clone()).await?
+            };
             logs.lines.retain(|line| self.source.is_empty() || self.source.contains(&line.source));
             has_lines |= !logs.lines.is_empty();
             let is_last = !(self.follow && logs.is_running);

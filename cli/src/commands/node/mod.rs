@@ -21,6 +21,7 @@ mod management;
 mod name;
 pub(crate) mod operations;
 pub(crate) mod order;
+mod password;
 mod power;
 pub(crate) mod preview;
 mod provision;
@@ -110,6 +111,8 @@ pub(crate) enum NodeCommand {
     Console(console::Console),
     /// Raise or clear an alert. A critical one keeps the node from allocations
     Alert(alert::Alert),
+    /// Print the password of the node's BMC. Only admins may, and the history records it
+    Password(password::Password),
     /// Turn maintenance mode on or off.
     Maintenance(power::Maintenance),
     /// Report the settings that a node lacks for each operation. Changes nothing.
@@ -120,7 +123,7 @@ pub(crate) enum NodeCommand {
     Firmware(firmware::Firmware),
     /// Show how each disk was last erased, and the record's place in the hash chain.
     EraseReport(erase_report::EraseReport),
-    /// Show an operation's steps, BMC requests, and agent, kernel and console logs.
+    /// Show an operation's steps, BMC requests, and agent, kernel and console logs, or the deployed system's console.
     Logs(logs::Logs),
     /// Read the machine's sensors and event log from its BMC
     Health(health::Health),
@@ -160,6 +163,7 @@ impl NodeCommand {
             Self::SecureBoot(state) => Box::pin(state.run(session)).await,
             Self::Vif(vif) => Box::pin(vif.run(session)).await,
             Self::Console(console) => console.run(session).await,
+            Self::Password(password) => password.run(session).await,
             Self::Alert(alert) => alert.run(session).await,
             Self::Maintenance(maintenance) => maintenance.run(session).await,
             Self::Validate(validate) => validate.run(session).await,

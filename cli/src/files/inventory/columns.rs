@@ -40,6 +40,8 @@ pub(crate) enum Field {
     Username,
     Password,
     Mac,
+    Serial,
+    BmcMac,
     Driver,
     ResourceClass,
     Architecture,
@@ -50,6 +52,11 @@ pub(crate) enum Field {
     IpmiKey,
     Extra,
     Ignore,
+}
+
+impl Field {
+    /// The fields by which a scan finds a BMC.
+    pub(super) const OF_SCAN: [Self; 2] = [Self::Serial, Self::BmcMac];
 }
 
 impl fmt::Display for Field {
@@ -98,7 +105,14 @@ fn without<'a>(header: &'a str, words: &[&str]) -> Option<&'a str> {
     })
 }
 
+/// A scan finds the address itself, and only a scan uses the values by which it does so.
 pub(super) fn meaning(header: &str, options: &Options) -> (Option<Field>, Clarity) {
+    let (field, clarity) = any_meaning(header, options);
+    let unused: &[_] = if options.scans { &[Field::Address, Field::Port] } else { &Field::OF_SCAN };
+    (field.filter(|field| !unused.contains(field)), clarity)
+}
+
+fn any_meaning(header: &str, options: &Options) -> (Option<Field>, Clarity) {
     use Clarity::{Bmc, Management, Plain};
     if let Some(choice) = options.columns.iter().find(|it| is_same(&it.1, header)) {
         return (Some(choice.0), Clarity::Chosen);
@@ -132,6 +146,11 @@ pub(super) fn meaning(header: &str, options: &Options) -> (Option<Field>, Clarit
         ) => Field::Address,
         (_, "user" | "username" | "login", _) => Field::Username,
         (_, "password" | "pass" | "passwd" | "pwd" | "pw", _) => Field::Password,
+        (_, "defaultpassword" | "factorypassword" | "initialpassword" | "uniquepassword", _)
+            if options.scans =>
+        {
+            Field::Password
+        }
         (_, "driver" | "protocol", _) | (_, "type", Bmc | Management) => Field::Driver,
         (_, "systemid", Bmc) => Field::SystemId,
         (_, "ciphersuite" | "ciphersuiteid", _) => Field::IpmiCipherSuite,
@@ -142,6 +161,12 @@ pub(super) fn meaning(header: &str, options: &Options) -> (Option<Field>, Clarit
             | "machine" | "machinename" | "devicename",
             ..,
         ) => Field::Name,
+        (
+            "serial" | "serialnumber" | "serialno" | "sn" | "servicetag" | "systemserial"
+            | "systemserialnumber" | "systemsn",
+            ..,
+        ) => Field::Serial,
+        (_, "mac" | "macaddress" | "macaddr", Bmc | Management) => Field::BmcMac,
         ("resourceclass", ..) => Field::ResourceClass,
         ("arch" | "architecture" | "cpuarch", ..) => Field::Architecture,
         _ if ["switch", "gateway", "router"].iter().any(|it| word.contains(it)) => {
@@ -236,6 +261,10 @@ pub(super) fn check_options(
         inventory
             .warnings
             .push(format!("--extra-column names `{name}`, but no column has that header"));
+    }
+    let unused = options.columns.iter().find(|it| !options.scans && Field::OF_SCAN.contains(&it.0));
+    if let Some(Choice(field, _)) = unused {
+        return Err(Unreadable::NeedsScan(*field));
     }
     let missing = options.columns.iter().map(|it| &it.1).find(is_missing);
     missing.map_or(Ok(()), |name| Err(Unreadable::NoColumn(name.clone())))

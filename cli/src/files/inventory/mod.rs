@@ -3,7 +3,9 @@
 mod bmc;
 pub(crate) mod columns;
 mod foreign;
+pub(crate) mod leases;
 mod machine;
+pub(crate) mod matching;
 pub(crate) mod node;
 mod sheet;
 mod table;
@@ -34,6 +36,8 @@ pub(crate) struct Options {
     pub(crate) password: Option<String>,
     pub(crate) columns: Vec<Choice>,
     pub(crate) extra_columns: Vec<String>,
+    /// Whether BMCs are found by serial number or MAC address, and not by an address in the file.
+    pub(crate) scans: bool,
 }
 
 /// The content of a file.
@@ -51,9 +55,17 @@ pub(crate) struct Inventory {
 pub(crate) enum Unreadable {
     #[error(
         "it is neither an inventory nor a table with a header such as \
-         `name,bmc_address,username,password,mac`; --column address=HEADER names the BMC's column{0}"
+         `name,bmc_address,username,password,mac`; --column address=HEADER names the BMC's column, and \
+         --scan finds BMCs by serial number{0}"
     )]
     Format(String),
+    #[error(
+        "--scan needs a table with a header such as `serial,bmc_mac,password`; --column serial=HEADER \
+         or bmc-mac=HEADER names such a column"
+    )]
+    NothingToScanFor,
+    #[error("--column {0}=HEADER needs --scan")]
+    NeedsScan(columns::Field),
     #[error(transparent)]
     Encoding(std::io::Error),
     #[error("it has no machines")]
@@ -107,8 +119,10 @@ pub(crate) fn read(bytes: &[u8], options: &Options) -> Result<Inventory, Unreada
         columns::check_options(&[], options, &mut inventory)?;
     } else {
         let why = documents.err().map(|reason| format!("; as JSON or YAML: {reason}"));
-        inventory = table::read(bytes, options)?
-            .ok_or_else(|| Unreadable::Format(why.unwrap_or_default()))?;
+        inventory = table::read(bytes, options)?.ok_or_else(|| match options.scans {
+            true => Unreadable::NothingToScanFor,
+            false => Unreadable::Format(why.unwrap_or_default()),
+        })?;
     }
     if inventory.entries.is_empty() { Err(Unreadable::Empty) } else { Ok(inventory) }
 }

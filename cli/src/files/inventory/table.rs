@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::columns::{self, Field, meaning};
 use super::sheet::{self, Rows};
-use super::{Inventory, Options, Unreadable};
+use super::{Inventory, Options, Unreadable, matching};
 
 /// Number of leading rows that are searched for the header.
 const TITLE_ROWS_MAX: usize = 30;
@@ -19,8 +19,9 @@ fn header(rows: &[(u64, Vec<String>)], options: &Options) -> Option<(usize, usiz
         let fields: Vec<_> = cells.iter().filter_map(|cell| meaning(cell, options).0).collect();
         // A row of data can have the cells `ipmi` and `password`.
         let is_data = cells.iter().any(|cell| cell.trim().parse::<std::net::IpAddr>().is_ok());
-        let is_header =
-            (fields.len() > 1 || !options.columns.is_empty()) && fields.contains(&Field::Address);
+        let locates = |field: &Field| *field == Field::Address || Field::OF_SCAN.contains(field);
+        let is_header = (fields.len() > 1 || options.scans || !options.columns.is_empty())
+            && fields.iter().any(locates);
         (is_header && !is_data && cells.len() <= COLUMNS_MAX).then_some((index, fields.len()))
     })
 }
@@ -169,6 +170,8 @@ fn set(node: &mut Value, field: Field, header: &str, text: &str) {
     let key = match field {
         Field::Name => "name",
         Field::Address => "pm_addr",
+        Field::Serial => matching::SERIAL_KEY,
+        Field::BmcMac => matching::MAC_KEY,
         Field::Port => "pm_port",
         Field::Username => "pm_user",
         Field::Password => "pm_password",

@@ -4,8 +4,10 @@
 //! result. The recorded [`Power`] is the last reading, and never the last request. A system whose
 //! disks outlive the work is asked to shut down before it is stopped.
 
+pub mod console;
 pub(crate) mod decide;
 pub(crate) mod fold;
+pub mod login;
 mod management;
 mod power;
 pub mod queries;

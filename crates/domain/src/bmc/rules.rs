@@ -1,6 +1,10 @@
 //! The nodes whose power is polled, and the readings that are worth recording.
 
 use crate::bmc::PowerState;
+use crate::bmc::login::Login;
+use crate::machine::State;
+use crate::model::Timestamp;
+use crate::model::ids::NodeId;
 use crate::node::{Fault, Node, ProvisionState};
 
 /// Whether the owning conductor polls the node's power. It skips a node with work in progress,
@@ -25,5 +29,19 @@ pub fn is_power_change(node: &Node, seen: &Result<PowerState, String>) -> bool {
     match seen {
         Ok(state) => node.power.state != Some(*state) || node.maintenance.is_some(),
         Err(_) => node.maintenance.is_none(),
+    }
+}
+
+impl State {
+    /// The record of the node's login to its BMC.
+    #[must_use]
+    pub fn login(&self, node: NodeId) -> &Login {
+        &self.parts(node).login
+    }
+
+    /// The time at which the log of the node's present system and tenant began, if it has one.
+    #[must_use]
+    pub fn console_log_since(&self, node: NodeId) -> Option<Timestamp> {
+        self.parts(node).console_log_since
     }
 }

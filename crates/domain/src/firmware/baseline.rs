@@ -75,6 +75,8 @@ impl fmt::Display for Difference {
 pub struct Baseline {
     /// `Null` stands for an image without a `version`.
     wanted: Vec<(FirmwareItem, Value)>,
+    /// Whether the runbook also changes the password, which no reading makes needless.
+    rotates_password: bool,
 }
 
 impl Baseline {
@@ -105,6 +107,12 @@ impl Baseline {
                 FirmwareStep::SetSecureBoot(on) => {
                     baseline.set(FirmwareItem::SecureBoot, on.into())
                 }
+                FirmwareStep::ApplyBmcSettings(settings) => {
+                    for (name, value) in settings.values() {
+                        baseline.set(FirmwareItem::BmcSetting(name), value);
+                    }
+                }
+                FirmwareStep::RotatePassword => baseline.rotates_password = true,
                 FirmwareStep::ResetBios => {
                     baseline.wanted.retain(|it| !matches!(it.0, FirmwareItem::Setting(_)));
                 }
@@ -145,11 +153,18 @@ impl Baseline {
         all.min().unwrap_or(Drift::Unknown).min(best)
     }
 
+    /// Whether the runbook has nothing to do on a machine with these values.
+    #[must_use]
+    pub fn is_met(&self, values: Option<FirmwareValues<'_>>) -> bool {
+        !self.rotates_password && self.drift(values) == Drift::Equal
+    }
+
     /// Whether a value may have to change for which the server is restarted.
     #[must_use]
     pub fn needs_restart(&self, values: Option<FirmwareValues<'_>>) -> bool {
         let is_of_bmc = |item: &FirmwareItem| {
-            matches!(item, FirmwareItem::Component(name)
+            matches!(item, FirmwareItem::BmcSetting(_))
+                || matches!(item, FirmwareItem::Component(name)
                 if name.eq_ignore_ascii_case("bmc") || values.is_some_and(|it| it.is_of_bmc(name)))
         };
         let current = values.filter(|it| !it.is_stale);
@@ -199,6 +214,7 @@ fn compare<'a>(
 
 fn text(value: &Value) -> String {
     match value {
+        Value::Array(items) if items.is_empty() => "none".to_owned(),
         Value::String(_) | Value::Array(_) => Vec::from_iter(versions_in(value)).join(" and "),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
     }

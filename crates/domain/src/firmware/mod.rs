@@ -4,6 +4,7 @@
 //! between its baseline and its last reading. The state keeps equal readings of many machines once.
 
 pub mod baseline;
+mod bmc_settings;
 pub(crate) mod decide;
 pub(crate) mod fold;
 pub mod queries;
@@ -16,12 +17,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use self::bmc_settings::BmcSettings;
 use crate::deployment::ImageInput;
 use crate::deployment::image::parse_checksum;
 use crate::disk::ApplyRaid;
 use crate::model::Invalid;
 use crate::model::json::JsonMap;
-use crate::plan::RequestedStep;
+use crate::plan::{RequestedStep, Step};
 
 /// Maximum number of settings or components in one step.
 const SETTINGS_MAX: usize = 500;
@@ -45,6 +47,9 @@ pub struct Firmware {
     /// The type and limits of each BIOS setting, with Ironic's keys.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub bios_registry: JsonMap,
+    /// The BMC's own settings.
+    #[serde(default, skip_serializing_if = "crate::model::json::is_default")]
+    pub bmc_settings: BmcSettings,
 }
 
 /// The instances of a firmware component that have one version.
@@ -135,6 +140,10 @@ pub enum FirmwareStep {
         /// Whether the jobs are deleted.
         clear_jobs: bool,
     },
+    /// Gives the BMC's account a new password.
+    RotatePassword,
+    /// Changes these of the BMC's own settings.
+    ApplyBmcSettings(BmcSettings),
 }
 
 #[derive(Deserialize)]
@@ -165,7 +174,7 @@ struct NoArgs {}
 
 impl FirmwareStep {
     /// The steps, as `interface.step`.
-    pub const NAMES: [&'static str; 8] = [
+    pub const NAMES: [&'static str; 10] = [
         "bios.apply_configuration",
         "bios.factory_reset",
         "firmware.update",
@@ -173,6 +182,8 @@ impl FirmwareStep {
         "management.clear_job_queue",
         "management.known_good_state",
         "management.reset_idrac",
+        "management.rotate_password",
+        "management.apply_settings",
         "raid.apply_configuration",
     ];
 
@@ -194,6 +205,13 @@ impl FirmwareStep {
                 Self::ResetBios
             }
             "firmware.update" => Self::Update(images(step)?),
+            "management.rotate_password" => {
+                let NoArgs {} = args(step)?;
+                Self::RotatePassword
+            }
+            "management.apply_settings" => {
+                Self::ApplyBmcSettings(args::<BmcSettings>(step)?.checked()?)
+            }
             "management.set_secure_boot" => Self::SetSecureBoot(args::<Switch>(step)?.enabled),
             "raid.apply_configuration" => {
                 let apply: ApplyRaid = args(step)?;
@@ -219,6 +237,26 @@ impl FirmwareStep {
     #[must_use]
     pub const fn shares_restart(&self) -> bool {
         matches!(self, Self::ApplyBiosConfiguration(_) | Self::Update(_) | Self::SetSecureBoot(_))
+    }
+
+    /// Whether it changes only the BMC, so that the machine goes on as it is.
+    #[must_use]
+    pub const fn leaves_machine(&self) -> bool {
+        matches!(self, Self::RotatePassword | Self::ApplyBmcSettings(_))
+    }
+}
+
+impl Step {
+    /// The step of the BMC that this is, if its arguments are valid.
+    #[must_use]
+    pub fn of_bmc(&self) -> Option<FirmwareStep> {
+        FirmwareStep::read(self.asked()?).ok()?
+    }
+
+    /// Whether it changes the BMC's password, at least if the BMC demands that.
+    #[must_use]
+    pub fn may_change_password(&self) -> bool {
+        *self == Self::VerifyPower || self.of_bmc() == Some(FirmwareStep::RotatePassword)
     }
 }
 

@@ -28,6 +28,8 @@ pub enum FirmwareItem {
     Setting(String),
     /// Whether Secure Boot is enabled.
     SecureBoot,
+    /// The setting of the BMC itself with this name.
+    BmcSetting(String),
 }
 
 impl FirmwareItem {
@@ -35,7 +37,7 @@ impl FirmwareItem {
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
-            Self::Component(name) | Self::Setting(name) => name,
+            Self::Component(name) | Self::Setting(name) | Self::BmcSetting(name) => name,
             Self::SecureBoot => "Secure Boot",
         }
     }
@@ -68,6 +70,8 @@ struct Values {
     settings: Map,
     #[serde(skip_serializing_if = "Value::is_null")]
     secure_boot: Value,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    bmc_settings: Map,
 }
 
 impl Values {
@@ -85,6 +89,7 @@ impl Values {
             of_bmc: own.map(|name| (name.clone(), true.into())).collect(),
             settings: firmware.bios.clone().into_iter().collect(),
             secure_boot: firmware.secure_boot.into(),
+            bmc_settings: firmware.bmc_settings.values().collect(),
         }
     }
 
@@ -103,6 +108,7 @@ impl Values {
             aliases: difference(self.aliases, &shared.aliases),
             of_bmc: difference(self.of_bmc, &shared.of_bmc),
             settings: difference(self.settings, &shared.settings),
+            bmc_settings: difference(self.bmc_settings, &shared.bmc_settings),
             ..self
         }
     }
@@ -168,6 +174,7 @@ impl<'a> FirmwareValues<'a> {
         let Self { own, shared, .. } = self;
         match item {
             FirmwareItem::Setting(name) => lookup(&own.settings, &shared.settings, name),
+            FirmwareItem::BmcSetting(name) => lookup(&own.bmc_settings, &shared.bmc_settings, name),
             FirmwareItem::SecureBoot => Some(&own.secure_boot).filter(|it| !it.is_null()),
             FirmwareItem::Component(name) => {
                 let exact = lookup(&own.versions, &shared.versions, name);
@@ -201,7 +208,10 @@ impl<'a> FirmwareValues<'a> {
             ..FirmwareComponent::default()
         };
         let settings = merged(&self.own.settings, &self.shared.settings);
+        let of_bmc = merged(&self.own.bmc_settings, &self.shared.bmc_settings);
+        let of_bmc = of_bmc.map(|(name, value)| (name.clone(), value.clone())).collect();
         Firmware {
+            bmc_settings: serde_json::from_value(of_bmc).unwrap_or_default(),
             bios: settings.map(|(name, value)| (name.clone(), value.clone())).collect(),
             secure_boot: self.own.secure_boot.as_bool(),
             components: self.versions().map(component).collect(),

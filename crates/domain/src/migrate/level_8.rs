@@ -12,6 +12,7 @@ use std::sync::Arc;
 use uuid::{Uuid, Version};
 
 use crate::allocation::AllocationOutcome;
+use crate::bmc::login::Login;
 use crate::disk::survey::Source;
 use crate::fitness::fold::Fitness;
 use crate::fitness::{Alert, BMC, PartCounts, Severity, bmc_message};
@@ -36,6 +37,9 @@ pub(super) fn convert(state: &mut State) {
         let (fitness, alert) = (fitness_of(state, node), bmc_alert(node));
         let record = &mut state.records[&id];
         record.parts_mut().fitness = fitness;
+        // No release up to this level has changed a password or kept a console log.
+        record.parts_mut().login = Login::default();
+        record.parts_mut().console_log_since = None;
         if let Some(alert) = alert {
             Arc::make_mut(&mut record.node).machine.alerts.insert(BMC.to_owned(), alert);
         }

@@ -33,4 +33,6 @@ pub enum Topic {
     UnerasedDisks,
     /// The last survey lacks the system's disk.
     SystemDisk,
+    /// The BMC rejects every password that it might have.
+    Login,
 }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::bmc::login::LoginReport;
 use crate::boot::SeenBoot;
 use crate::boot::kexec::KexecPhase;
 use crate::deployment::ImageChecksum;
@@ -91,6 +92,8 @@ pub enum Observation {
     BootSeen(SeenBoot),
     /// The kexec of this deployment has reached a phase.
     Kexec(CommandId, KexecPhase),
+    /// A change of the BMC's password, or a login that is in doubt, has advanced.
+    Login(LoginReport),
 }
 
 /// The start of the note of a step that could not read its result back. The text is stored format.

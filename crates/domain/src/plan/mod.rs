@@ -29,7 +29,7 @@ use crate::deployment::{
     ResolvedImage, WriteReport,
 };
 use crate::disk::RaidArray;
-use crate::firmware::{Firmware, FirmwareStep};
+use crate::firmware::Firmware;
 use crate::inspection::Inventory;
 use crate::model::Timestamp;
 use crate::model::ids::{PlanId, PortId};
@@ -392,10 +392,7 @@ impl Plan {
     /// each other around it. Empty if it is no such step.
     #[must_use]
     pub fn sharing_restart(&self, index: usize) -> Range<usize> {
-        let shares = |it: &&PlannedStep| {
-            let step = it.step.asked().and_then(|it| FirmwareStep::read(it).ok()?);
-            step.is_some_and(|it| it.shares_restart())
-        };
+        let shares = |it: &&PlannedStep| it.step.of_bmc().is_some_and(|it| it.shares_restart());
         let (before, rest) = self.steps.split_at(index.min(self.steps.len()));
         match rest.iter().take_while(shares).count() {
             0 => index..index,

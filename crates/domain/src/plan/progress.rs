@@ -20,6 +20,12 @@ impl Checkpoint {
     /// The checkpoint that a step records before it sends its first firmware image.
     pub const SENDS_FIRMWARE: &'static str = "sends_firmware";
 
+    /// The checkpoint that the ledger adds when the BMC has accepted a new password.
+    pub const PASSWORD_CHANGED: &'static str = "password_changed";
+
+    /// The checkpoint that a step records before it changes the BMC's own settings.
+    pub const CHANGES_BMC: &'static str = "changes_bmc";
+
     /// The checkpoint with which a step starts or restarts the machine.
     pub const RESTART: &'static str = "restart";
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::bmc::PowerState;
 use crate::firmware::FirmwareStep;
-use crate::firmware::baseline::{Baseline, Drift};
+use crate::firmware::baseline::Baseline;
 use crate::machine::State;
 use crate::model::Timestamp;
 use crate::model::ids::{ConductorId, NodeId, RolloutId};
@@ -65,7 +65,7 @@ pub fn restarts<'a>(
     let is_restarted = |node: &Node| {
         let Some(index) = options.runbook_of(node) else { return true };
         let ((baseline, restarts), values) = (&runbooks[index], state.firmware_values(node.id));
-        baseline.drift(values) != Drift::Equal && (*restarts || baseline.needs_restart(values))
+        !baseline.is_met(values) && (*restarts || baseline.needs_restart(values))
     };
     let mut counts = BTreeMap::new();
     for node in nodes.iter().filter_map(|id| state.node(*id)) {

@@ -20,6 +20,7 @@ mod fields;
 mod firmware;
 mod fitness;
 mod frozen;
+mod logins;
 mod members;
 
 mod generated;

@@ -44,9 +44,10 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 57] = [
+pub(crate) const SCENARIOS: [Scenario; 58] = [
     ("fitness", crate::fitness::scenario),
     ("members", crate::members::scenario),
+    ("logins", crate::logins::scenario),
     ("declared_systems", crate::orders::declared_systems::scenario),
     ("left_systems", crate::orders::left_systems::scenario),
     ("resealed_requests", crate::orders::config_drives::scenario),

@@ -46,6 +46,7 @@ impl Machine {
             bios: object("bios"),
             secure_boot: stored["secure_boot"].as_bool(),
             components: object("components").into_iter().map(component).collect(),
+            ..Firmware::default()
         })
     }
 

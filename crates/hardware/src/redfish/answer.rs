@@ -46,6 +46,9 @@ const TRANSIENT_MESSAGES: [&str; 6] = [
 /// iDRAC refuses changes while earlier ones wait in its job queue.
 pub(super) const PENDING_JOB_MESSAGES: [&str; 2] = ["SYS011", "LC068"];
 
+/// An iDRAC's form of `PasswordChangeRequired`.
+pub(super) const DELL_DEFAULT_PASSWORD: &str = "SWC1908";
+
 /// Identifies a request in errors.
 #[derive(Clone)]
 pub(super) struct Request {
@@ -134,6 +137,12 @@ impl Answer {
         self.status == StatusCode::BAD_REQUEST && !self.mentions(&TRANSIENT_MESSAGES)
     }
 
+    /// Whether the request was refused because the password must be changed first (DSP0266 13.5).
+    pub(super) fn demands_new_password(&self) -> bool {
+        self.status.is_client_error()
+            && self.mentions(&["PasswordChangeRequired", DELL_DEFAULT_PASSWORD])
+    }
+
     pub(super) fn refusal(&self) -> HardwareError {
         let status = self.status;
         let retryable = match status {
@@ -145,14 +154,14 @@ impl Answer {
             }
         };
         let advice = match status {
+            _ if self.demands_new_password() => {
+                " (the BMC demands a new password; `bessemer node enroll`, `manage` and the step management.rotate_password set one)".to_owned()
+            }
             StatusCode::UNAUTHORIZED => {
                 format!(" ({LOGIN_ADVICE}; {LOGIN_KEYS})")
             }
             _ if status.is_redirection() => {
                 " (if that is the BMC's Redfish service, put its address into driver_info.redfish_address)".to_owned()
-            }
-            _ if self.mentions(&["PasswordChangeRequired"]) => {
-                " (the account's initial password must be changed in the BMC first)".to_owned()
             }
             _ if self.mentions(&PENDING_JOB_MESSAGES) => {
                 " (restart the machine to run its pending jobs, or delete them with the step management.clear_job_queue)".to_owned()
@@ -160,6 +169,7 @@ impl Answer {
             _ => String::new(),
         };
         let reaction = match status {
+            _ if self.demands_new_password() => Reaction::DemandsNewPassword,
             StatusCode::UNAUTHORIZED => Reaction::RejectsLogin,
             other => Reaction::Status(other.as_u16()),
         };

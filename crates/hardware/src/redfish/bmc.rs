@@ -11,15 +11,15 @@ use super::machine::Machine;
 use super::media::Next;
 use super::probe::Finding;
 use super::{
-    boot, dell, firmware, flash, health, indicator, inventory, manager, power, power_cycle,
-    registry, system, task, update,
+    account, boot, dell, firmware, flash, health, indicator, inventory, manager, power,
+    power_cycle, protocols, registry, system, task, update,
 };
 use crate::bmc::Outcome;
 use crate::{
-    Bmc, BootDevice, BootMode, Disk, FenceCheck, Firmware, FirmwareChange, FirmwareFile,
-    HardwareError, Health, HealthReport, Indicator, Inventory, Module, PendingSettings,
-    SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Traces, Update, UpdateRules,
-    Upkeep, Volume, WantedVolume, Written,
+    Account, Bmc, BmcSettings, BootDevice, BootMode, Disk, FenceCheck, Firmware, FirmwareChange,
+    FirmwareFile, HardwareError, Health, HealthReport, Indicator, Inventory, LoginAnswer, Module,
+    PendingSettings, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Traces, Update,
+    UpdateRules, Upkeep, Volume, WantedVolume, Written,
 };
 
 impl Machine {
@@ -490,6 +490,35 @@ impl Bmc for Machine {
             }
         }
         .boxed()
+    }
+
+    fn reach(&self) -> Outcome<'_, ()> {
+        self.service.reach().boxed()
+    }
+
+    fn try_login(&self) -> Outcome<'_, LoginAnswer> {
+        self.service.try_login().boxed()
+    }
+
+    fn account(&self) -> Outcome<'_, Account> {
+        account::find(&self.service).boxed()
+    }
+
+    fn change_password<'a>(
+        &'a self,
+        account: &'a Account,
+        password: &'a str,
+        entitled: FenceCheck<'a>,
+    ) -> Outcome<'a, ()> {
+        account::change_password(&self.service, account, password, entitled).boxed()
+    }
+
+    fn change_bmc_settings<'a>(
+        &'a self,
+        wanted: &'a BmcSettings,
+        entitled: FenceCheck<'a>,
+    ) -> Outcome<'a, ()> {
+        async move { protocols::change(&self.service, &self.system().await?, wanted, entitled).await }.boxed()
     }
 
     fn subscriptions<'a>(&'a self, operation: Subscriptions<'a>) -> Outcome<'a, Value> {

@@ -7,7 +7,7 @@ use super::answer::PENDING_JOB_MESSAGES;
 use super::collection::MEMBERS_MAX;
 use super::resource::Resource;
 use super::service::Service;
-use super::{components, dell, inventory};
+use super::{components, dell, inventory, protocols};
 use crate::profile::Profile;
 use crate::{Component, FenceCheck, Firmware, HardwareError, PendingSettings};
 
@@ -24,6 +24,8 @@ pub(super) async fn read(service: &Service, system: &Resource) -> Result<Firmwar
     // Some BMCs refuse to list adapters while the machine is off.
     let adapters = inventory::adapters(service, system).await.unwrap_or_default();
     firmware.components.extend(components::of_adapters(&adapters));
+    // As for the adapters, the reading is of use without these.
+    firmware.bmc_settings = protocols::read(service, system).await.unwrap_or_default();
     // Empty slots have no version.
     firmware.components.retain(|it| !it.version.is_empty());
     Ok(firmware)

@@ -17,6 +17,10 @@ const LOGIN_PAUSES: [Duration; 2] = [Duration::from_secs(30), Duration::from_sec
 /// After the final rejection, no login is sent for this long. A failed plan's power-off follows.
 const LOGIN_HOLD: Duration = Duration::from_secs(30);
 
+/// After a request for a new password, the old one is not sent for this long. That outlasts the
+/// readings that began before it.
+const CHANGE_HOLD: Duration = Duration::from_secs(120);
+
 /// Bounds memory use if a BMC keeps generating new paths.
 const PATHS_MAX: usize = 1000;
 
@@ -41,6 +45,8 @@ pub(super) struct History {
     /// The transient session error that caused the fallback to basic authentication.
     pub(super) session_refusal: Option<String>,
     pub(super) refuses_basic: bool,
+    /// The time of a request for a new password, until this one has been accepted again.
+    pub(super) changed_at: Option<Instant>,
 }
 
 impl History {
@@ -69,6 +75,10 @@ impl History {
             self.served.remove(path);
         }
         may_return
+    }
+
+    pub(super) fn may_be_changed(&self, now: Instant) -> bool {
+        self.changed_at.is_some_and(|at| now - at < CHANGE_HOLD)
     }
 
     pub(super) fn note_login_accepted(&mut self) {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::RwLock;
 use tokio::time::Instant;
 
 use super::access::{Access, Login};
@@ -22,11 +23,15 @@ pub(super) struct Known {
 
 /// The knowledge of one BMC, with one login.
 #[derive(Clone, Default)]
-pub(super) struct Memory(Arc<Mutex<Known>>);
+pub(super) struct Memory {
+    known: Arc<Mutex<Known>>,
+    /// Requests share it, and a change of the password excludes them.
+    pub(super) login: Arc<RwLock<()>>,
+}
 
 impl Memory {
     pub(super) fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,6 +2,7 @@
 //! deploy ramdisk is an ISO in a virtual CD drive that the BMC fetches over HTTP.
 
 mod access;
+mod account;
 mod action;
 mod ami;
 mod answer;
@@ -24,6 +25,7 @@ mod huawei;
 mod indicator;
 mod inventory;
 mod json;
+mod labels;
 mod layout;
 mod machine;
 mod manager;
@@ -32,6 +34,7 @@ mod memory;
 mod power;
 mod power_cycle;
 mod probe;
+mod protocols;
 mod readings;
 mod record;
 mod recovery;
@@ -53,6 +56,7 @@ pub use answer::LOGIN_KEYS;
 pub use clients::Timeouts;
 pub use driver::Redfish;
 pub(crate) use driver::check;
+pub use labels::Labels;
 pub use machine::Machine;
 pub use probe::{Finding, Probe};
 pub(crate) use readings::Readings;

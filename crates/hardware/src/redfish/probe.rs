@@ -65,14 +65,16 @@ impl Machine {
             .map(Fingerprint::of))
     }
 
-    /// The serial number and the network interfaces. Unlike an inventory, they can be read when the
+    /// The identity and the network interfaces. Unlike an inventory, they can be read when the
     /// storage resources cannot.
     ///
     /// # Errors
     /// [`HardwareError::Bmc`] when the system or its interfaces cannot be read.
-    pub async fn serial_and_interfaces(&self) -> Result<(String, Vec<Interface>), HardwareError> {
+    pub async fn identity_and_interfaces(
+        &self,
+    ) -> Result<(crate::SystemInfo, Vec<Interface>), HardwareError> {
         let system = self.system().await?;
-        Ok((system.label("/SerialNumber"), inventory::interfaces(&self.service, &system).await?))
+        Ok((super::system::identity(&system), inventory::interfaces(&self.service, &system).await?))
     }
 
     /// Reads what the BMC offers. Nothing is changed, so an operation may still fail when it is

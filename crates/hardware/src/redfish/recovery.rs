@@ -16,7 +16,11 @@ const RESTART_HINT: &str = "the BMC has served this before, and may be restartin
 impl Service {
     /// Fails while the login must not be sent.
     pub(super) fn check_login_pause(&self, request: &Request) -> Result<(), HardwareError> {
-        let state = self.memory.lock().history.login_state(Instant::now());
+        let history = &self.memory.lock().history;
+        if history.may_be_changed(Instant::now()) && !self.is_for_password {
+            return Err(request.failed("not sent, because the password is being changed", true));
+        }
+        let state = history.login_state(Instant::now());
         state.map_or(Ok(()), |state| Err(login_error(request, state)))
     }
 

@@ -54,6 +54,8 @@ pub(super) struct Service {
     pub(super) scope: Option<Scope>,
     /// If set, a broken optional resource is recorded here, and counts as absent.
     pub(super) broken: Option<Broken>,
+    /// Whether the requests belong to a change of the password. They never repeat a login.
+    pub(super) is_for_password: bool,
     secrets: Arc<[String]>,
 }
 
@@ -90,8 +92,15 @@ impl Service {
             request_timeout,
             scope: None,
             broken: None,
+            is_for_password: false,
             secrets,
         }
+    }
+
+    /// The service for the requests that lead to a `new` password, which errors mask too.
+    pub(super) fn for_password(&self, new: &str) -> Self {
+        let secrets = self.secrets.iter().cloned().chain([new.to_owned()]).collect();
+        Self { is_for_password: true, secrets, ..self.clone() }
     }
 
     /// The timeout for a change to take effect: `usual`, or more for a node with a longer request
@@ -254,6 +263,10 @@ impl Service {
         content: Content<'_>,
         entitled: Option<FenceCheck<'_>>,
     ) -> Result<Answer, HardwareError> {
+        let _login = match self.is_for_password {
+            true => None,
+            false => Some(self.memory.login.read().await),
+        };
         self.check_login_pause(&self.request(&method, path))?;
         let mut pass = self.pass().await?;
         loop {
@@ -265,12 +278,18 @@ impl Service {
             if answer.status.is_success() && path != self.root_path {
                 self.memory.lock().history.note_login_accepted();
             }
+            if answer.demands_new_password() {
+                return if self.is_for_password { Ok(answer) } else { Err(answer.refusal()) };
+            }
             if answer.status != StatusCode::UNAUTHORIZED {
                 return Box::pin(self.judge(&method, path, answer, &pass.pass)).await;
             }
             self.forget(&pass.pass);
             if !matches!(pass.pass, Auth::Token(_)) {
                 return Err(self.login_rejection(&answer));
+            }
+            if self.is_for_password {
+                return Err(answer.request.failed("401 Unauthorized: the session has ended", true));
             }
             if !pass.is_old {
                 // The login has just been accepted, so this error is transient.

@@ -12,8 +12,10 @@ use reqwest::{Method, StatusCode};
 use serde_json::json;
 
 use super::access::{AuthType, Login};
+use super::answer::Answer;
+use super::resource::Resource;
 use super::service::{Content, Service, own_path, resource};
-use crate::HardwareError;
+use crate::{HardwareError, LoginAnswer};
 
 pub(super) const AUTH_TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
 
@@ -33,6 +35,13 @@ pub(super) struct Issued {
     pub(super) pass: Auth,
     /// Whether it was cached, so that the BMC may have expired it.
     pub(super) is_old: bool,
+}
+
+/// The result of asking for a session.
+enum Opened {
+    /// The authentication, and the path of its session.
+    Pass(Auth, Option<String>),
+    Rejected(Box<Answer>),
 }
 
 type Key = (String, Login);
@@ -90,7 +99,10 @@ impl Service {
             session.used_at = Instant::now();
             return Ok(Issued { pass: session.pass.clone(), is_old: true });
         }
-        let (pass, path) = self.log_in(login).await?;
+        let (pass, path) = match self.log_in(login).await? {
+            Opened::Pass(pass, path) => (pass, path),
+            Opened::Rejected(answer) => return Err(self.login_rejection(&answer)),
+        };
         let mut service = self.clone();
         service.sessions = Sessions::default();
         service.scope = None;
@@ -117,13 +129,64 @@ impl Service {
         }
     }
 
-    async fn log_in(&self, login: &Login) -> Result<(Auth, Option<String>), HardwareError> {
+    /// The service root, as the BMC shows it without a login.
+    pub(super) async fn anonymous_root(&self) -> Result<Resource, HardwareError> {
         let root = self
             .exchange(&Method::GET, &self.root_path, Content::default(), &Auth::Anonymous)
             .await?;
         let root =
             self.judge(&Method::GET, &self.root_path, root, &Auth::Anonymous).await?.accepted()?;
-        let root = resource(&self.root_path, root)?;
+        resource(&self.root_path, root)
+    }
+
+    /// Fails unless the BMC's service responds. Some want a login even for the root.
+    pub(super) async fn reach(&self) -> Result<(), HardwareError> {
+        let anonymous = &Auth::Anonymous;
+        let root =
+            self.exchange(&Method::GET, &self.root_path, Content::default(), anonymous).await?;
+        if root.status == StatusCode::UNAUTHORIZED { Ok(()) } else { root.accepted().map(drop) }
+    }
+
+    /// Sends the login once, without a cached session and whatever the history says.
+    pub(super) async fn try_login(&self) -> Result<LoginAnswer, HardwareError> {
+        let opened = match &self.login {
+            Some(login) if login.way != AuthType::Basic => self.log_in(login).await?,
+            Some(_) | None => Opened::Pass(Auth::Basic, None),
+        };
+        match opened {
+            Opened::Rejected(_) => return Ok(LoginAnswer::Rejected),
+            Opened::Pass(pass @ Auth::Token(_), path) => {
+                Session { pass, path, used_at: Instant::now(), service: self.clone() }
+                    .log_out()
+                    .await;
+            }
+            Opened::Pass(pass, _) => {
+                let path = format!("{}Systems", self.root_path);
+                let answer = self.exchange(&Method::GET, &path, Content::default(), &pass).await?;
+                match answer.status {
+                    _ if answer.demands_new_password() => {}
+                    StatusCode::UNAUTHORIZED => return Ok(LoginAnswer::Rejected),
+                    _ => drop(answer.accepted()?),
+                }
+            }
+        }
+        let history = &mut self.memory.lock().history;
+        history.note_login_accepted();
+        history.changed_at = None;
+        Ok(LoginAnswer::Accepted)
+    }
+
+    /// Ends the cached session. After a change of the password, some BMCs would keep it.
+    pub(super) async fn log_out(&self) {
+        let key = self.login.clone().map(|login| (self.address(), login));
+        let session = key.and_then(|key| self.sessions.lock().remove(&key));
+        if let Some(session) = session {
+            session.log_out().await;
+        }
+    }
+
+    async fn log_in(&self, login: &Login) -> Result<Opened, HardwareError> {
+        let root = self.anonymous_root().await?;
         // Some BMCs show only part of the root before the login.
         if ["/Systems", "/Managers"].iter().all(|link| root.body.pointer(link).is_some()) {
             self.remember(&root);
@@ -132,7 +195,7 @@ impl Service {
         let link = root["Links"]["Sessions"]["@odata.id"].as_str();
         let has_sessions = link.is_some() || root["SessionService"].is_object();
         if !has_sessions && login.way == AuthType::Auto {
-            return Ok((Auth::Basic, None));
+            return Ok(Opened::Pass(Auth::Basic, None));
         }
         let body = json!({"UserName": login.username, "Password": login.password});
         let content = Content { body: Some(&body), ..Content::default() };
@@ -144,11 +207,14 @@ impl Service {
             self.memory.lock().history.note_served(path, true);
             let session = answer.json();
             let path = session["@odata.id"].as_str().or(answer.location.as_deref());
-            return Ok((Auth::Token(token.clone()), path.map(own_path)));
+            return Ok(Opened::Pass(Auth::Token(token.clone()), path.map(own_path)));
+        }
+        if answer.demands_new_password() {
+            return Ok(Opened::Pass(Auth::Basic, None));
         }
         if answer.status == StatusCode::UNAUTHORIZED {
             self.memory.lock().history.session_refusal = None;
-            return Err(self.login_rejection(&answer));
+            return Ok(Opened::Rejected(Box::new(answer)));
         }
         // Any other refusal, such as for a full table of sessions, need not keep us out.
         if login.way == AuthType::Auto {
@@ -157,7 +223,7 @@ impl Service {
             if !(is_transient && history.refuses_basic) {
                 history.session_refusal =
                     is_transient.then(|| format!("{}: {}", answer.status, answer.words()));
-                return Ok((Auth::Basic, None));
+                return Ok(Opened::Pass(Auth::Basic, None));
             }
         }
         let answer = self.judge(&Method::POST, path, answer, &Auth::Anonymous).await?.accepted()?;

@@ -13,6 +13,24 @@ pub(super) struct Fault {
     pub(super) body: String,
 }
 
+/// Loses one request or its response, and keeps the client waiting until the test opens it.
+#[derive(Debug, Clone)]
+pub struct Trap {
+    /// The requests that pass before it. `None` once it has caught one.
+    pub after: Option<usize>,
+    /// Whether the BMC carries the request out.
+    pub is_carried_out: bool,
+    pub opened: tokio::sync::watch::Receiver<bool>,
+}
+
+impl Trap {
+    /// Counts a request, and returns the trap if it catches that.
+    pub(super) fn pass(&mut self) -> Option<Self> {
+        self.after = self.after?.checked_sub(1);
+        self.after.is_none().then(|| self.clone())
+    }
+}
+
 /// A random fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mishap {

@@ -3,6 +3,7 @@
 //! One listener serves them all. Each has a loopback address of its own, and with it connections and sessions of its own, as
 //! BMCs have in a rack.
 
+mod accounts;
 mod fault;
 mod firmware;
 mod recorded;
@@ -24,7 +25,8 @@ use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
-pub use fault::{Mishap, Mishaps, refusal};
+pub use accounts::{ACCOUNT, Account};
+pub use fault::{Mishap, Mishaps, Trap, refusal};
 pub use firmware::BIOS;
 pub use recorded::{Archive, Behaviour, Quirk, Recorded, Tree, target};
 pub use service::{Boot, Service, Switched};
@@ -213,7 +215,14 @@ impl RedfishBmc {
         let text = |_| Some(String::from_utf8_lossy(&body)).filter(|text| !text.is_empty()).into();
         let body: Value = serde_json::from_slice(&body).unwrap_or_else(text);
         let path = parts.uri.path_and_query().map_or("", |path| path.as_str());
+        let trap = self.service().trap.as_mut().and_then(Trap::pass);
+        if trap.as_ref().is_some_and(|trap| !trap.is_carried_out) {
+            return lost(trap).await;
+        }
         let (late, reply) = self.service().receive(&parts.method, path, &parts.headers, &body);
+        if trap.is_some() {
+            return lost(trap).await;
+        }
         tokio::time::sleep(late).await;
         let mut response = response(reply.status, reply.body);
         for (name, value) in reply.headers {
@@ -252,6 +261,15 @@ async fn answer(
         return response(StatusCode::NOT_FOUND, "there is no BMC at this address".to_owned());
     };
     bmc.answer(request).await
+}
+
+/// Waits until the trap is opened, and breaks the connection.
+async fn lost(trap: Option<Trap>) -> Response {
+    if let Some(mut trap) = trap {
+        trap.opened.wait_for(|is_open| *is_open).await.ok();
+    }
+    let broken = futures::stream::once(async { Err::<Vec<u8>, _>(std::io::Error::other("lost")) });
+    Response::new(Body::from_stream(broken))
 }
 
 fn response(status: StatusCode, body: String) -> Response {

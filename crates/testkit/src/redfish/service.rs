@@ -10,13 +10,11 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::fault::{Fault, Mishap, Mishaps, refusal};
+use super::accounts::Account;
+use super::fault::{Fault, Mishap, Mishaps, Trap, refusal};
 use super::shape::SYSTEM;
 
 const AUTH_TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
-
-/// `admin` with password `secret`.
-const BASIC: &str = "Basic YWRtaW46c2VjcmV0";
 
 /// Requests that are remembered.
 const REQUESTS_MAX: usize = 1000;
@@ -68,8 +66,10 @@ pub struct Service {
     /// The number of polls before a drive shows a media change.
     pub looks_until_shown: usize,
     pending: Option<(String, Value, usize)>,
-    /// Requires authentication as `admin` with password `secret`.
+    /// Requires authentication with its account.
     pub has_login: bool,
+    pub account: Account,
+    pub trap: Option<Trap>,
     /// The session's token, if any.
     pub token: Option<String>,
     /// Sessions that were opened.
@@ -123,6 +123,8 @@ impl Service {
             looks_until_shown: 0,
             pending: None,
             has_login: false,
+            account: Account::default(),
+            trap: None,
             token: None,
             logins: 0,
             redirect: None,
@@ -187,7 +189,10 @@ impl Service {
         }
         let token = headers.get(AUTH_TOKEN).and_then(|token| token.to_str().ok());
         let is_known = token.is_some_and(|token| self.token.as_deref() == Some(token))
-            || headers.get("Authorization").is_some_and(|it| it == BASIC);
+            || (self.has_login
+                && headers
+                    .get("Authorization")
+                    .is_some_and(|it| self.account.log_in_by_header(it.as_bytes())));
         if self.has_login && path != "/redfish/v1/" && !is_known {
             return Reply::refused(StatusCode::UNAUTHORIZED, "While accessing it, who are you?");
         }
@@ -198,6 +203,13 @@ impl Service {
         if method == Method::DELETE && path.contains("/Sessions/") {
             self.token = None;
             return Reply::done();
+        }
+        if self.has_login && path != "/redfish/v1/" {
+            let changes = self.account.history.len();
+            if let Some(reply) = self.account.answer(method.as_str(), path, body) {
+                self.token.take_if(|_| self.account.history.len() > changes);
+                return reply;
+            }
         }
         if let Some(recorded) = &mut self.recorded {
             let reply = recorded.answer(method.as_str(), path, body);
@@ -224,7 +236,8 @@ impl Service {
     }
 
     fn log_in(&mut self, body: &Value) -> Reply {
-        if *body != json!({"UserName": "admin", "Password": "secret"}) {
+        let text = |key: &str| body[key].as_str().unwrap_or_default();
+        if !self.account.log_in(text("UserName"), text("Password")) {
             let message = format!("wrong password {}", body["Password"]);
             return Reply::refused(StatusCode::UNAUTHORIZED, &message);
         }

@@ -1,9 +1,10 @@
-//! Collects an operation's log from the conductors. A takeover leaves parts of it on several.
+//! Collects an operation's or a console's log from the conductors. A takeover leaves parts of it on several.
 
 use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bessemer_domain::bmc::console::RECORD_KEY;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::order::operation::{Operation, OperationKind};
 use bessemer_domain::{Invalid, RequestError, State, Timestamp};
@@ -14,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::handlers::api::{Api, Freshness};
 use crate::handlers::caller::Requester;
-use crate::handlers::operation;
 use crate::handlers::reference::NodeReference;
+use crate::handlers::{operation, project};
 use crate::upstream::conductors;
 
 /// Keeps a response below the 4 MiB that gRPC clients accept by default.
@@ -78,15 +79,7 @@ impl Api {
             operation: operation.map(|it| it.order.id.to_string()).unwrap_or_default(),
             is_running: since.is_some() && is_running(&state, node, until),
         });
-        for (conductor, answer) in self.read_logs(&state, &read, &cursor).await {
-            match answer {
-                Ok(answer) => {
-                    logs.lines.extend(answer.lines);
-                    cursor.positions.insert(conductor, answer.position);
-                }
-                Err(failure) => logs.missing.push(format!("{conductor}: {failure}")),
-            }
-        }
+        self.collect_lines(&state, &read, &mut cursor, &mut logs).await;
         // Without any line, the node may have been in another group.
         let is_found = !logs.lines.is_empty() || !request.cursor.is_empty();
         let group = state.node(node).filter(|_| is_found).map(|it| &it.spec.conductor_group);
@@ -95,10 +88,70 @@ impl Api {
             !it.online && is_of_group && since.is_none_or(|at| it.since >= at)
         });
         logs.missing.extend(offline.map(|it| format!("{}: it is offline", it.id)));
+        Ok(logs)
+    }
+
+    pub(crate) async fn get_console_log(
+        &self,
+        requester: &Requester,
+        request: v1::GetConsoleLogRequest,
+    ) -> Result<v1::NodeLogs, RequestError> {
+        let mut cursor = Cursor::parse(&request.cursor)?;
+        let state = self.state(Freshness::Latest).await?;
+        let caller = requester.who.project();
+        let node = request.node.parse::<NodeReference>()?.find_for(caller, &state)?;
+        project::check_console(caller, &state, node)?;
+        let Some(since) = state.console_log_since(node.id) else {
+            let reason = format!(
+                "has no console log; a deployed node gets one with `bessemer node console --record on`, \
+                 which sets instance_info.{RECORD_KEY}"
+            );
+            return Err(Invalid::new("node", &node.label(), reason).into());
+        };
+        let read = message!(v1::ReadLogsRequest {
+            node_id: node.id.to_string(),
+            since: Some(time::to_proto(since)),
+            is_console: true,
+        });
+        let mut logs = message!(v1::NodeLogs {
+            node_id: node.id.to_string(),
+            is_running: node.asks_for_console_log()
+        });
+        self.collect_lines(&state, &read, &mut cursor, &mut logs).await;
+        let offline = state.conductors().filter(|it| {
+            !it.online
+                && it.since >= since
+                && it.registration.conductor_group == node.spec.conductor_group
+        });
+        logs.missing.extend(offline.map(|it| format!("{}: it is offline", it.id)));
+        if caller.is_some() {
+            // A project does not see the site's conductors.
+            logs.missing.truncate(1);
+            logs.missing.fill("of this node: it cannot be asked".to_owned());
+        }
+        Ok(logs)
+    }
+
+    /// Adds the lines of all conductors, and the cursor that follows them.
+    async fn collect_lines(
+        &self,
+        state: &State,
+        request: &v1::ReadLogsRequest,
+        cursor: &mut Cursor,
+        logs: &mut v1::NodeLogs,
+    ) {
+        for (conductor, answer) in self.read_logs(state, request, cursor).await {
+            match answer {
+                Ok(answer) => {
+                    logs.lines.extend(answer.lines);
+                    cursor.positions.insert(conductor, answer.position);
+                }
+                Err(failure) => logs.missing.push(format!("{conductor}: {failure}")),
+            }
+        }
         logs.lines.sort_by_key(|line| line.at.as_ref().map(time::from_proto));
         keep_latest(&mut logs.lines);
         logs.cursor = cursor.encode();
-        Ok(logs)
     }
 
     async fn read_logs(

@@ -30,6 +30,7 @@ pub(crate) mod lookup;
 pub(crate) mod node;
 mod operation;
 pub(crate) mod page;
+mod password;
 pub(crate) mod port;
 pub(crate) mod portgroup;
 pub(crate) mod progress;

@@ -342,7 +342,7 @@ impl Api {
     ///
     /// The ledger itself replays the first outcome. It is also looked up here, because after the
     /// command a name may resolve to another node, or to none.
-    async fn mutate(
+    pub(super) async fn mutate(
         &self,
         caller: Caller,
         reference: &str,
@@ -382,7 +382,7 @@ impl Api {
     }
 
     /// The node after a command that this member has applied.
-    fn committed_node(
+    pub(super) fn committed_node(
         &self,
         requester: &Requester,
         node: NodeId,

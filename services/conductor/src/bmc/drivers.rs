@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use bessemer_domain::State;
 use bessemer_domain::bmc::PowerState;
+use bessemer_domain::bmc::login::PASSWORD_KEY;
 use bessemer_domain::boot::queries::boot_mode;
+use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::{ConductorId, NodeId};
-use bessemer_domain::node::HardwareType;
+use bessemer_domain::node::{HardwareType, Node};
 use bessemer_hardware::fake::{AgentRunner, Fake};
 use bessemer_hardware::ipmi::Ipmi;
 use bessemer_hardware::redfish::{Redfish, Timeouts};
@@ -77,6 +79,11 @@ impl HardwareTypes {
         }
     }
 
+    fn driver_info(&self, node: &Node) -> Result<JsonMap, HardwareError> {
+        secrets::node_values(self.keys.as_ref(), node, secrets::Section::DriverInfo, |_| true)
+            .map_err(|error| HardwareError::Secret { reason: error.to_string() })
+    }
+
     /// The `driver` values that this conductor supports.
     pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
         let enabled =
@@ -95,12 +102,7 @@ impl Drivers for HardwareTypes {
     ) -> Result<Box<dyn Bmc>, HardwareError> {
         let spec = state.node(node).map(|node| &node.spec);
         let driver = spec.map_or("", |spec| spec.driver.as_str());
-        let opened = state.node(node).map(|node| {
-            secrets::node_values(self.keys.as_ref(), node, secrets::Section::DriverInfo, |_| true)
-        });
-        let driver_info = opened
-            .transpose()
-            .map_err(|error| HardwareError::Secret { reason: error.to_string() })?;
+        let driver_info = state.node(node).map(|node| self.driver_info(node)).transpose()?;
         match (HardwareType::named(driver), &self.fake, &driver_info) {
             (Some(HardwareType::Fake), Some(fake), Some(driver_info)) => {
                 let ports = state.ports().of(node).map(|port| port.spec.address.to_string());
@@ -127,6 +129,16 @@ impl Drivers for HardwareTypes {
                 known: self.names().collect::<Vec<_>>().join(", "),
             }),
         }
+    }
+
+    fn with_password(&self, node: &Node, password: &str) -> Result<Box<dyn Bmc>, HardwareError> {
+        let mut driver_info = self.driver_info(node)?;
+        driver_info.insert(PASSWORD_KEY.to_owned(), password.into());
+        Ok(Box::new(self.redfish.machine(&driver_info)?))
+    }
+
+    fn keys(&self) -> Option<&KeyRing> {
+        self.keys.as_ref()
     }
 }
 

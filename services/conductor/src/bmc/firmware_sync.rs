@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
-use bessemer_domain::firmware::{Firmware, FirmwareComponent};
+use bessemer_domain::firmware::{BmcSettings, Firmware, FirmwareComponent};
 use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::node::{HardwareType, Node, ProvisionState};
@@ -114,7 +114,7 @@ impl FirmwareSync {
     }
 
     async fn record(&self, node: &Node, confirms: bool) -> Result<bool, ReadError> {
-        let bmc = self.gate.bmc(node.id, Epoch(node.epoch())).map_err(BmcError::from)?;
+        let bmc = self.gate.connect(node.id, Epoch(node.epoch())).await.map_err(BmcError::from)?;
         let read = self.rejected_logins.guard(node, bmc.firmware()).await;
         record(&self.gate.cluster, &bmc, node, read.map_err(ReadError::Bmc)?, confirms).await
     }
@@ -163,6 +163,7 @@ fn is_verified(node: &Node) -> bool {
 /// A BMC's report as it is recorded: without passwords, and as yet without the BIOS registry.
 pub(crate) fn from_hardware(mut firmware: hardware::Firmware) -> Firmware {
     redact::bios(&mut firmware.bios);
+    let hardware::BmcSettings { ntp_servers, ipmi_enabled } = firmware.bmc_settings;
     let mut components = Vec::<FirmwareComponent>::new();
     for Component { name, version, role, slot, former_name, .. } in firmware.components {
         let twin = components.iter().position(|it| it.name == name && it.version == version);
@@ -179,5 +180,6 @@ pub(crate) fn from_hardware(mut firmware: hardware::Firmware) -> Firmware {
         secure_boot: firmware.secure_boot,
         bios_registry: JsonMap::new(),
         components,
+        bmc_settings: BmcSettings { ntp_servers, ipmi_enabled },
     }
 }

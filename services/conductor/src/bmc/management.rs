@@ -77,7 +77,7 @@ async fn is_shown(
     epoch: Epoch,
     change: &ManagementChange,
 ) -> Result<bool, BmcError> {
-    let bmc = gate.bmc(node, epoch)?;
+    let bmc = gate.connect(node, epoch).await?;
     Ok(match change {
         ManagementChange::BootMode(mode) => {
             bmc.system_info().await?.boot_mode.is_none_or(|it| it == boot_mode_to_hardware(*mode))
@@ -95,7 +95,7 @@ async fn order(
     epoch: Epoch,
     change: &ManagementChange,
 ) -> Result<(), BmcError> {
-    let bmc = gate.bmc(node, epoch)?;
+    let bmc = gate.connect(node, epoch).await?;
     match change {
         ManagementChange::Indicator(state) => {
             let indicator = match state {

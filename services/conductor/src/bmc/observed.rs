@@ -84,7 +84,8 @@ impl ObservedNodes {
         let slots = Arc::clone(&self.slots);
         let probe = async move {
             let _slot = slots.acquire().await;
-            let read = async { gate.bmc(node.id, Epoch(node.epoch()))?.operations().await };
+            let read =
+                async { gate.connect(node.id, Epoch(node.epoch())).await?.operations().await };
             let mut result = NodeProbe::default();
             result.node_id = node.id.to_string();
             match rejected_logins.guard(&node, read).await {

@@ -200,7 +200,7 @@ fn runs_from_ramdisk(control: &PowerControl, node: NodeId) -> bool {
 
 /// `None` if the BMC cannot be read.
 async fn is_on(control: &PowerControl, node: NodeId, epoch: Epoch) -> Option<bool> {
-    control.gate.bmc(node, epoch).ok()?.is_on().await.ok()
+    control.gate.connect(node, epoch).await.ok()?.is_on().await.ok()
 }
 
 #[derive(Clone, Copy)]
@@ -220,7 +220,7 @@ async fn change_power(
 ) -> Result<PowerState, BmcError> {
     let logs = control.logs.clone();
     let scope = Scope::default().observed_by(move |exchange| logs.append_exchange(node, exchange));
-    let bmc = control.gate.bmc(node, epoch)?.within(scope);
+    let bmc = control.gate.connect(node, epoch).await?.within(scope);
     let medium =
         control.gate.cluster.replica.look(|state| stop::medium_to_eject(state, state.node(node)?));
     if matches!(target, PowerTarget::Reboot | PowerTarget::SoftReboot) {

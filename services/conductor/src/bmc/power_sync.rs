@@ -159,7 +159,7 @@ impl Watch {
         if seen.is_ok() && is_power_change(&node, &seen) {
             // Only the power state of the node's own machine is recorded, and later enforced.
             let identified =
-                async { self.gate.bmc(id, Epoch(node.epoch()))?.is_identified().await };
+                async { self.gate.connect(id, Epoch(node.epoch())).await?.is_identified().await };
             match identified.await {
                 // The identity can take seconds, in which the address may lead to another machine.
                 Ok(true) => seen = power_of(self, &node).await.map_err(|it| it.to_string()),
@@ -220,7 +220,7 @@ impl Watch {
 }
 
 async fn power_of(watch: &Watch, node: &Node) -> Result<PowerState, PollError> {
-    let bmc = watch.gate.bmc(node.id, Epoch(node.epoch()));
+    let bmc = watch.gate.connect(node.id, Epoch(node.epoch())).await;
     let limit = bmc.as_ref().map_or(Duration::MAX, |bmc| bmc.request_timeout() * LOOK_REQUESTS);
     let look = watch.rejected_logins.guard(node, async { bmc?.is_on().await });
     let is_on = timeout(limit, look).await.map_err(|_| PollError::Silent(limit))?;

@@ -21,7 +21,11 @@ pub async fn probe_bmc(
     let result = read(&redfish, driver_info, request, &mut response).await;
     redfish.log_out(Duration::ZERO).await;
     match result {
-        Err(error @ HardwareError::Bmc { .. }) => response.error = chain(&error),
+        Err(error @ HardwareError::Bmc { .. }) => {
+            response.is_login_rejected = error.is_login_rejected();
+            response.demands_new_password = error.demands_new_password();
+            response.error = chain(&error);
+        }
         other => other?,
     }
     Ok(response)
@@ -42,6 +46,18 @@ async fn read(
     if let Some(fingerprint) = first.fingerprint().await? {
         response.fingerprint = format!("sha256:{fingerprint}");
     }
+    if request.read_labels {
+        // Over the pinned connection, so that the labels belong to the fingerprint.
+        let trust = Some(&response.fingerprint).filter(|pin| !pin.is_empty());
+        let pinned = with(
+            redfish,
+            "redfish_verify_ca",
+            trust.map_or(false.into(), |pin| pin.as_str().into()),
+        )?;
+        let labels = pinned.labels().await.unwrap_or_default();
+        response.serial_numbers = labels.serial_numbers;
+        response.mac_addresses = labels.mac_addresses;
+    }
     if !request.read_systems && !request.read_operations {
         return Ok(());
     }
@@ -54,8 +70,9 @@ async fn read(
         let mut system = BmcSystem::default();
         system.path = path;
         if request.read_systems {
-            let (serial, interfaces) = machine.serial_and_interfaces().await?;
-            system.serial_number = serial;
+            let (identity, interfaces) = machine.identity_and_interfaces().await?;
+            system.serial_number = identity.serials.first().cloned().unwrap_or_default();
+            (system.uuid, system.serial_numbers) = (identity.uuid, identity.serials);
             system.mac_addresses = interfaces.into_iter().map(|it| it.mac_address).collect();
         }
         if request.read_operations {

@@ -130,8 +130,9 @@ impl ConductorBmcService for BmcRequests {
         });
         let operation = operation(&request.method, &arguments)
             .map_err(|it| Status::invalid_argument(it.to_string()))?;
-        let call =
-            async { self.gate.bmc(node.id, Epoch(node.epoch()))?.subscriptions(operation).await };
+        let call = async {
+            self.gate.connect(node.id, Epoch(node.epoch())).await?.subscriptions(operation).await
+        };
         match in_time(limit, "the BMC", bmc_unavailable, call).await? {
             Ok(result) => {
                 Ok(Response::new(CallVendorMethodResponse { result: result.to_string() }))
@@ -167,7 +168,8 @@ impl ConductorBmcService for BmcRequests {
         request: Request<IdentifyRequest>,
     ) -> Result<Response<IdentifyResponse>, Status> {
         let node = self.node(&request.get_ref().node_id)?;
-        let read = async { self.gate.bmc(node.id, Epoch(node.epoch()))?.system_info().await };
+        let read =
+            async { self.gate.connect(node.id, Epoch(node.epoch())).await?.system_info().await };
         let limit = deadline::of_call(request.metadata());
         let read = in_time(limit, "the BMC", bmc_unavailable, read).await?;
         let info = read.map_err(|error| Status::invalid_argument(chain(&error)))?;

@@ -5,18 +5,39 @@ use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
 
-use super::lines::Lines;
+use super::lines::{Line, Lines};
 
 /// A small file still takes a block.
 const LOG_BYTES_MIN: usize = 4096;
 
-/// Identifies the log of one plan or power request on this conductor.
+/// What a log is of.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// The console of a deployed system.
+    Console,
+    Power,
+    Plan,
+}
+
+impl Kind {
+    const ALL: [Self; 3] = [Self::Console, Self::Power, Self::Plan];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Console => "console",
+            Self::Power => "power",
+            Self::Plan => "plan",
+        }
+    }
+}
+
+/// Identifies a log on this conductor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     pub(super) node: NodeId,
     /// A time of the ledger at which the operation was running, in microseconds.
     pub(super) since: u64,
-    pub(super) is_plan: bool,
+    pub(super) kind: Kind,
     /// The position of the first line, which tells the logs from before and after a restart apart.
     pub(super) first: u64,
 }
@@ -24,13 +45,15 @@ pub(super) struct Key {
 impl Key {
     /// See `ReadLogsRequest`.
     pub(super) fn is_within(&self, since: u64, until: Option<u64>) -> bool {
-        self.since >= since
-            && until
-                .is_none_or(|until| self.since < until || (self.since == until && !self.is_plan))
+        self.kind != Kind::Console
+            && self.since >= since
+            && until.is_none_or(|until| {
+                self.since < until || (self.since == until && self.kind == Kind::Power)
+            })
     }
 
     pub(super) fn file_name(&self, has_failed: bool) -> String {
-        let kind = if self.is_plan { "plan" } else { "power" };
+        let kind = self.kind.name();
         let extension = if has_failed { "failed" } else { "log" };
         format!("{}_{}_{}_{kind}.{extension}", self.node, self.since, self.first)
     }
@@ -44,7 +67,7 @@ impl Key {
         let key = Self {
             node: node.parse().ok()?,
             since: since.parse().ok()?,
-            is_plan: kind == "plan",
+            kind: Kind::ALL.into_iter().find(|it| it.name() == kind)?,
             first: first.parse().ok()?,
         };
         let has_failed = extension == "failed";
@@ -70,8 +93,17 @@ pub(super) struct Index(pub(super) BTreeMap<Key, Entry>);
 impl Index {
     /// Oldest first.
     pub(super) fn of(&self, node: NodeId) -> impl DoubleEndedIterator<Item = (&Key, &Entry)> {
-        let bound = |at, is_plan| Key { node, since: at, is_plan, first: at };
-        self.0.range(bound(0, false)..=bound(u64::MAX, true))
+        let bound = |at, kind| Key { node, since: at, kind, first: at };
+        self.0.range(bound(0, Kind::Console)..=bound(u64::MAX, Kind::Plan))
+    }
+
+    pub(super) fn push(&mut self, key: Key, line: Line, now_micros: u64) {
+        let entry = self.0.entry(key).or_default();
+        let lines = entry.lines.get_or_insert_default();
+        lines.push(line);
+        entry.bytes = lines.bytes();
+        entry.is_unsaved = true;
+        entry.written_micros = now_micros;
     }
 
     /// Removes the logs that are too old or too many, and returns their keys.
@@ -113,7 +145,8 @@ mod tests {
     const DAY: u64 = 86_400_000_000;
 
     fn key(since: u64, is_plan: bool) -> Key {
-        Key { node: NodeId::new(uuid::Uuid::nil()), since, is_plan, first: 9 }
+        let kind = if is_plan { Kind::Plan } else { Kind::Power };
+        Key { node: NodeId::new(uuid::Uuid::nil()), since, kind, first: 9 }
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! The logs of operations: steps, BMC requests, and the lines of agents, kernels and consoles.
 //!
-//! A line goes to the log of the plan or power request that its node is running. Logs are soft
-//! state: they are kept here, within limits, and never enter the ledger.
+//! A line goes to the log of the plan or power request that its node is running. The console of a
+//! deployed system has a log of its own. Logs are soft state: they are kept here, within limits, and
+//! never enter the ledger.
 
 mod files;
 mod index;
@@ -25,7 +26,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use self::index::{Index, Key};
+use self::index::{Index, Key, Kind};
 use self::lines::Line;
 
 pub(crate) use self::lines::Source;
@@ -68,6 +69,8 @@ struct Current {
 struct Store {
     index: Index,
     current: HashMap<NodeId, Current>,
+    /// The log to which each node's console goes.
+    consoles: HashMap<NodeId, Key>,
     position: u64,
 }
 
@@ -131,14 +134,21 @@ impl Logs {
         self.with_current(node, |current, index, position| {
             let secrets = current.secrets.iter();
             let text = secrets.fold(text.to_owned(), |text, secret| text.replace(secret, MASK));
-            let text = lines::printable(&redact::text(&masked(&text)));
-            let entry = index.0.entry(current.key).or_default();
-            let lines = entry.lines.get_or_insert_default();
-            lines.push(Line { position, at_micros, source, text });
-            entry.bytes = lines.bytes();
-            entry.is_unsaved = true;
-            entry.written_micros = now;
+            index.push(current.key, line(position, at_micros, source, &text), now);
         });
+    }
+
+    /// Adds a line to the console log that began at `since`.
+    pub(crate) fn append_to_console(&self, node: NodeId, since: Timestamp, text: &str) {
+        let now = now_micros();
+        let Store { index, consoles, position, .. } = &mut *self.store();
+        *position = now.max(*position + 1);
+        let new = Key { node, since: since.as_micros(), kind: Kind::Console, first: *position };
+        let key = consoles.entry(node).or_insert(new);
+        if key.since != new.since {
+            *key = new;
+        }
+        index.push(*key, line(*position, now, Source::Console, text), now);
     }
 
     /// Masks these texts in the later lines of the node's current log.
@@ -155,10 +165,10 @@ impl Logs {
         let Some((work, since)) = self.0.replica.look(|state| Work::of(state.node(node)?)) else {
             return;
         };
-        let Store { index, current, position } = &mut *self.store();
+        let Store { index, current, position, .. } = &mut *self.store();
         *position = now_micros().max(*position + 1);
-        let is_plan = matches!(work, Work::Plan(_));
-        let key = Key { node, since: since.as_micros(), is_plan, first: *position };
+        let kind = if matches!(work, Work::Plan(_)) { Kind::Plan } else { Kind::Power };
+        let key = Key { node, since: since.as_micros(), kind, first: *position };
         let new = || Current { work, key, secrets: Vec::new() };
         let current = current.entry(node).or_insert_with(new);
         if current.work != work {
@@ -233,16 +243,28 @@ impl Logs {
     fn prune(&self) {
         let config = &self.0.config;
         let removed = {
-            let Store { index, current, .. } = &mut *self.store();
+            let Store { index, current, consoles, .. } = &mut *self.store();
             let state = self.0.replica.state();
             current.retain(|node, it| {
                 state.node(*node).and_then(Work::of).is_some_and(|(work, _)| work == it.work)
             });
+            let since = |node| state.console_log_since(node).map(Timestamp::as_micros);
+            consoles.retain(|node, key| since(*node) == Some(key.since));
+            // Nobody can read the console of an earlier system or tenant.
+            let has_ended = |key: &Key| {
+                key.kind == Kind::Console
+                    && state.node(key.node).is_some()
+                    && since(key.node) != Some(key.since)
+            };
+            let mut removed =
+                Vec::from_iter(index.0.extract_if(.., |key, _| has_ended(key)).map(|it| it.0));
             for (key, entry) in &mut index.0 {
-                let is_current = current.get(&key.node).is_some_and(|it| it.key == *key);
+                let is_current = current.get(&key.node).is_some_and(|it| it.key == *key)
+                    || consoles.get(&key.node) == Some(key);
                 entry.lines.take_if(|_| !entry.is_unsaved && !is_current);
             }
-            index.prune(now_micros(), config.age_max(), config.bytes_max())
+            removed.extend(index.prune(now_micros(), config.age_max(), config.bytes_max()));
+            removed
         };
         if let Some(dir) = &config.dir {
             removed.iter().for_each(|key| files::remove(dir, key));
@@ -252,6 +274,10 @@ impl Logs {
     fn store(&self) -> MutexGuard<'_, Store> {
         self.0.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn line(position: u64, at_micros: u64, source: Source, text: &str) -> Line {
+    Line { position, at_micros, source, text: lines::printable(&redact::text(&masked(text))) }
 }
 
 fn now_micros() -> u64 {

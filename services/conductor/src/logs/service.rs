@@ -9,6 +9,7 @@ use bessemer_wire::{time, to_status};
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 
+use super::index::{Key, Kind};
 use super::lines::Line;
 use super::{Logs, files};
 
@@ -17,15 +18,14 @@ impl Logs {
     async fn read(
         &self,
         node: NodeId,
-        since: u64,
-        until: Option<u64>,
+        is_wanted: impl Fn(&Key) -> bool,
         after: u64,
     ) -> (Vec<Line>, u64) {
         let mut lines = Vec::new();
         let mut saved = Vec::new();
         let position = {
             let store = self.store();
-            for (key, entry) in store.index.of(node).filter(|it| it.0.is_within(since, until)) {
+            for (key, entry) in store.index.of(node).filter(|it| is_wanted(it.0)) {
                 match &entry.lines {
                     Some(loaded) => lines.extend(loaded.to_vec()),
                     None => saved.push((*key, entry.has_failed)),
@@ -48,7 +48,8 @@ impl Logs {
     }
 
     fn latest(&self, node: NodeId) -> Option<u64> {
-        self.store().index.of(node).map(|(key, _)| (key.is_plan, key.since)).max().map(|it| it.1)
+        let latest = self.store().index.of(node).map(|(key, _)| (key.kind, key.since)).max();
+        latest.filter(|(kind, _)| *kind != Kind::Console).map(|(_, since)| since)
     }
 }
 
@@ -66,7 +67,11 @@ impl ConductorLogService for Logs {
         if let Some(since) = &request.since {
             let since = time::from_proto(since).as_micros();
             let until = request.until.map(|it| time::from_proto(&it).as_micros());
-            let (lines, position) = self.read(node, since, until, request.after).await;
+            let is_wanted = |key: &Key| match request.is_console {
+                true => key.kind == Kind::Console && key.since == since,
+                false => key.is_within(since, until),
+            };
+            let (lines, position) = self.read(node, is_wanted, request.after).await;
             let line = |Line { at_micros, source, text, .. }| {
                 message!(LogLine {
                     at: Some(stamp(at_micros)),

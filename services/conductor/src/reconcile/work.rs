@@ -129,6 +129,7 @@ impl Work {
     fn reconcile_one(&mut self, id: NodeId) -> Option<NodeId> {
         let state = self.cluster.replica.state();
         self.traces.follow(&state, id, &self.cluster.own.id);
+        self.workers.steps.consoles.record_system(id);
         let difference = self.workload.reconsider(&state, id);
         if let Some(stop) = difference.stop.and_then(|run| self.stops.remove(&run)) {
             stop.cancel();

@@ -13,6 +13,7 @@ mod firmware;
 mod fitness;
 mod inspection;
 mod network;
+mod password;
 mod playbook;
 mod plugin;
 mod preflight;

@@ -21,6 +21,7 @@ use super::common::machine;
 use super::deployment::ramdisk;
 use super::{config_drive, playbook};
 use crate::bmc::gate::boot_mode_from_hardware;
+use crate::bmc::identity::BmcError;
 use crate::http::boot_media::Boot;
 use crate::http::boot_part::Part;
 use crate::http::network_boot;
@@ -178,7 +179,15 @@ pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Fa
     let Some(node) = node_if(context, job, is_first_touch) else { return Ok(()) };
     let bmc = bmc(context, job)?;
     let confirmed = async {
-        job.retry(|| bmc.confirm()).await?;
+        job.retry(async || match bmc.confirm().await {
+            Err(BmcError::Hardware(error))
+                if error.demands_new_password() && job.step.may_change_password() =>
+            {
+                Ok(())
+            }
+            confirmed => confirmed,
+        })
+        .await?;
         // The settings to return to, if the rebuild fails.
         let is_untouched = read(context, job, |state, node| state.is_system_untouched(node.id))?;
         if is_untouched && deploy_plan(&node).is_some() && !machine::is_simulated(&node) {

@@ -16,7 +16,7 @@ use super::common::job::{Failure, Job};
 use super::deployment::{container, first_boot, image, installer, kexec, ramdisk, root_disk};
 use super::disk::{erase, raid, survey, volumes};
 use super::{
-    config_drive, firmware, fitness, inspection, network, playbook, plugin, preflight,
+    config_drive, firmware, fitness, inspection, network, password, playbook, plugin, preflight,
     prepare_agent, universal, verify,
 };
 use crate::retry::RETRY_PAUSE;
@@ -31,6 +31,7 @@ pub(crate) async fn run(context: &Context, job: &Job) {
 /// Runs a step, and reports its start and result. Returns silently if the claim or the plan is
 /// gone, because the current holder continues.
 async fn run_and_report(context: &Context, job: &Job) {
+    Box::pin(password::await_login(context, job)).await;
     // Reported before the step starts, so that the failure does not power the machine off.
     let checks = async {
         preflight::check(context, job).await?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::bmc::PowerState;
+use bessemer_domain::bmc::login::DoubtCause;
 use bessemer_domain::disk::queries::last_survey;
 use bessemer_domain::disk::survey::{Source, Survey};
 use bessemer_domain::node::observation::Observation;
@@ -10,21 +11,23 @@ use bessemer_domain::plan::{PlanKind, StepResult};
 use tokio::time::{Instant, timeout_at};
 
 use super::agent::standby;
-use super::common::context::{Context, bmc, node_of, observe, read};
+use super::common::context::{Context, bmc, node_of, observe, read, try_bmc};
 use super::common::job::{Failure, Job};
-use super::common::{bmc_media, deadline, machine};
-use super::firmware;
+use super::common::{bmc_media, deadline, machine, read_back};
+use super::{firmware, password};
 
 /// The time that is kept free to report the end of a step.
 const REPORT_MARGIN: Duration = Duration::from_secs(10);
+
+/// The time for a change of the password that the BMC demands.
+const PASSWORD_TIME: Duration = Duration::from_mins(5);
 
 /// The description takes up to this many times the requests of the verification.
 const SLOW_FACTOR: u32 = 5;
 
 pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     Box::pin(standby::end_idle_agent(context, job)).await?;
-    let bmc = bmc(context, job)?;
-    let on = job.retry(async || bmc.is_on().await).await?;
+    let on = Box::pin(read_power(context, job)).await?;
     let power = if on { PowerState::On } else { PowerState::Off };
     let node = node_of(context, job)?;
     if machine::is_simulated(&node) {
@@ -46,6 +49,30 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
     }
     Ok(firmware
         .map_or(StepResult::Power(power), |firmware| StepResult::Firmware { firmware, power }))
+}
+
+/// Whether the machine is on. The password is changed only if the BMC demands that, because other
+/// tools may share the account.
+async fn read_power(context: &Context, job: &Job) -> Result<bool, Failure> {
+    let is_changing = context.gate.doubt(job.node).is_some_and(|it| it.cause == DoubtCause::Change);
+    if !is_changing {
+        let read = job.retry(async || {
+            context.gate.connect(job.node, job.epoch).await?;
+            match try_bmc(context, job)?.is_on().await {
+                Err(error) if error.demands_new_password() => Ok(None),
+                read => read.map(Some),
+            }
+        });
+        if let Some(is_on) = read.await? {
+            return Ok(is_on);
+        }
+    }
+    deadline::allow(context, job, PASSWORD_TIME).await;
+    password::rotate(context, job).await?;
+    let note = "the BMC has demanded a new password; `bessemer node password` shows it";
+    read_back::note(context, job, note.to_owned()).await?;
+    let bmc = bmc(context, job)?;
+    job.retry(|| bmc.is_on()).await
 }
 
 /// Records the BMC's drives at an adoption, unless the disks are known. A later survey then shows

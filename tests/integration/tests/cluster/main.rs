@@ -40,6 +40,7 @@ mod nats_power_loss;
 mod oidc;
 mod orders;
 mod partition;
+mod passwords;
 mod plugins;
 mod power_sync;
 mod prefetch;

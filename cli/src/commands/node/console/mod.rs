@@ -8,14 +8,19 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bessemer_client::{Console as Line, Error};
+use bessemer_domain::bmc::console::RECORD_KEY;
+use bessemer_domain::model::JsonMap;
 use bessemer_proto::v1::console_response::Response;
-use bessemer_proto::v1::{ConsoleResponse, OpenConsole};
+use bessemer_proto::v1::{ConsoleResponse, NodeSpec, OpenConsole, UpdateNodeRequest};
+use prost_types::FieldMask;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::Streaming;
 
 use self::escape::Escapes;
 use self::terminal::RawTerminal;
+use crate::arguments::to_struct;
+use crate::commands::node::columns::answer;
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -37,11 +42,17 @@ pub(crate) struct Console {
     /// Disconnect the current user of the console.
     #[arg(long)]
     take_over: bool,
+    /// Do not attach, but start or stop keeping the deployed system's console for `node logs --console`.
+    #[arg(long, value_name = "on|off", value_parser = ["on", "off"], conflicts_with = "take_over")]
+    record: Option<String>,
 }
 
 impl Console {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let Self { node, take_over } = self;
+        let Self { node, take_over, record } = self;
+        if let Some(record) = record {
+            return set_recording(session, node, record == "on").await;
+        }
         let actor = String::new();
         let request =
             OpenConsole { node: node.clone(), take_over, actor, ..OpenConsole::default() };
@@ -63,6 +74,26 @@ impl Console {
         drop(terminal);
         ended.unwrap_or_else(|| Err(Failure::failed("a signal has ended the console")))
     }
+}
+
+async fn set_recording(session: &Session, node: String, is_on: bool) -> Result<(), Failure> {
+    let instance_info = JsonMap::from_iter(is_on.then(|| (RECORD_KEY.to_owned(), true.into())));
+    let request = UpdateNodeRequest {
+        node,
+        spec: Some(NodeSpec {
+            instance_info: Some(to_struct(&instance_info)),
+            ..NodeSpec::default()
+        }),
+        update_mask: Some(FieldMask { paths: vec![format!("spec.instance_info.{RECORD_KEY}")] }),
+        ..UpdateNodeRequest::default()
+    };
+    let node = session.client.update_node(request).await?;
+    let sentence = if is_on {
+        "keeps the console of its deployed system"
+    } else {
+        "keeps its console no longer"
+    };
+    answer(session.format, &node, sentence)
 }
 
 /// Relays input and output until either side closes.

@@ -18,10 +18,10 @@ pub(crate) enum RangeError {
 
 /// The addresses that one argument stands for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Addresses {
-    pub(super) all: Vec<String>,
+pub(crate) struct Addresses {
+    pub(crate) all: Vec<String>,
     /// In a range, addresses without a BMC are expected.
-    pub(super) is_range: bool,
+    pub(crate) is_range: bool,
 }
 
 impl FromStr for Addresses {

@@ -1,6 +1,6 @@
 //! `node enroll`: finds the machines behind Redfish BMCs, and makes them manageable.
 
-mod addresses;
+pub(super) mod addresses;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -9,9 +9,10 @@ use std::time::Instant;
 
 use bessemer_client::Goal;
 use bessemer_domain::node::HardwareType;
+use bessemer_proto::message;
 use bessemer_proto::v1::{
-    CreateNodeRequest, EnrollMachinesRequest, EnrolledMachine, GetNodeRequest, NodeSpec,
-    ProbeBmcRequest, ProbeBmcResponse,
+    CreateNodeRequest, EnrollMachinesRequest, EnrolledMachine, GetNodeRequest, Node, NodeSpec,
+    PortSpec, ProbeBmcRequest, ProbeBmcResponse,
 };
 use futures::{StreamExt, stream};
 use tokio::sync::Semaphore;
@@ -59,7 +60,9 @@ pub(crate) struct Enroll {
 impl Enroll {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let info = driver_info("", Some((&self.username, &self.password_file)), &self.driver_info)?;
-        let (bmcs, mut failures) = self.reach(session).await?;
+        let (bmcs, mut failures) =
+            reach(session, &self.addresses, &self.conductor_group, false).await?;
+        let bmcs = Vec::from_iter(bmcs.into_iter().map(|(address, it)| (address, it.fingerprint)));
         if self.name.is_some() && bmcs.len() > 1 {
             return Err(Failure::refused(format!(
                 "--name is for one machine, and {} were found",
@@ -85,70 +88,136 @@ impl Enroll {
                 ..Default::default()
             }
         };
-        let mut enrolled = Vec::new();
-        for bmcs in bmcs.chunks(AT_ONCE) {
-            let mut request = EnrollMachinesRequest::default();
-            request.machines = bmcs.iter().map(entry).collect();
-            request.discover = true;
-            request.manage = true;
-            for mut machine in session.client.enroll_machines(request).await?.machines {
-                machine.error = with_login_options(&machine.error);
-                match failure_of(&machine) {
-                    Some(failure) => {
-                        failures.push((bmcs[machine.index as usize].0.clone(), failure))
-                    }
-                    None => enrolled.push(machine),
-                }
-            }
-        }
+        let entries = bmcs.iter().map(|bmc| Entry {
+            label: bmc.0.clone(),
+            request: entry(bmc),
+            ..Entry::default()
+        });
+        let enrolled = discover(session, entries.collect(), &mut failures).await?;
         finish(session, &enrolled, true, failures).await
     }
+}
 
-    /// The BMCs that respond with their fingerprints, and the errors of those that were named
-    /// individually. No login is sent.
-    async fn reach(
-        &self,
-        session: &Session,
-    ) -> Result<(Vec<(String, String)>, Vec<(String, Failure)>), Failure> {
-        let mut seen = BTreeSet::new();
-        let all = self
-            .addresses
-            .iter()
-            .flat_map(|given| given.all.iter().map(|address| (address, given.is_range)))
-            .filter(|(address, _)| seen.insert(*address));
-        let read = async |(address, is_range): (&String, bool)| {
-            (
-                address.clone(),
-                is_range,
-                read_certificate(session, address, &self.conductor_group).await,
-            )
-        };
-        let mut bmcs = Vec::new();
-        let mut failures = Vec::new();
-        let mut silent = 0;
-        for (address, is_range, probed) in
-            stream::iter(all).map(read).buffered(AT_ONCE).collect::<Vec<_>>().await
-        {
-            match probed {
-                Ok(probed) if probed.error.is_empty() => bmcs.push((address, probed.fingerprint)),
-                Ok(_) if is_range => silent += 1,
-                Ok(probed) => failures.push((address, Failure::failed(probed.error))),
-                // It is not about one BMC, and would be repeated for the whole range.
-                Err(failure) if is_range => return Err(failure),
-                Err(failure) => failures.push((address, failure)),
+/// The BMCs that respond with their fingerprints, and the errors of those that were named
+/// individually. No login is sent.
+pub(super) async fn reach(
+    session: &Session,
+    addresses: &[Addresses],
+    conductor_group: &str,
+    read_labels: bool,
+) -> Result<(Vec<(String, ProbeBmcResponse)>, Vec<(String, Failure)>), Failure> {
+    let mut seen = BTreeSet::new();
+    let all = addresses
+        .iter()
+        .flat_map(|given| given.all.iter().map(|address| (address, given.is_range)))
+        .filter(|(address, _)| seen.insert(*address));
+    let read = async |(address, is_range): (&String, bool)| {
+        (address.clone(), is_range, probe(session, address, conductor_group, read_labels).await)
+    };
+    let mut bmcs = Vec::new();
+    let mut failures = Vec::new();
+    let mut silent = 0;
+    for (address, is_range, probed) in
+        stream::iter(all).map(read).buffered(AT_ONCE).collect::<Vec<_>>().await
+    {
+        match probed {
+            Ok(probed) if probed.error.is_empty() => bmcs.push((address, probed)),
+            Ok(_) if is_range => silent += 1,
+            Ok(probed) => failures.push((address, Failure::failed(probed.error))),
+            // It is not about one BMC, and would be repeated for the whole range.
+            Err(failure) if is_range => return Err(failure),
+            Err(failure) => failures.push((address, failure)),
+        }
+    }
+    if silent > 0 {
+        eprintln!(
+            "{silent} addresses of the ranges have no BMC that answers by Redfish; `bessemer \
+                 bmc probe --from-conductor ADDRESS` shows why"
+        );
+    }
+    if bmcs.is_empty() && failures.is_empty() {
+        return Err(Failure::failed("no BMC was found"));
+    }
+    Ok((bmcs, failures))
+}
+
+/// A BMC whose machines are to be enrolled.
+#[derive(Debug, Default)]
+pub(super) struct Entry {
+    /// Names it in an error.
+    pub(super) label: String,
+    pub(super) request: CreateNodeRequest,
+    pub(super) ports: Vec<PortSpec>,
+    /// The serial number that its machine must have.
+    pub(super) serial: Option<String>,
+}
+
+/// Enrolls the machines behind BMCs, and starts `manage`. A BMC that demands a new password is read
+/// again once it has one.
+pub(super) async fn discover(
+    session: &Session,
+    entries: Vec<Entry>,
+    failures: &mut Vec<(String, Failure)>,
+) -> Result<Vec<EnrolledMachine>, Failure> {
+    let mut found = send(session, &Vec::from_iter(&entries)).await?;
+    let is_waiting =
+        |machine: &EnrolledMachine| machine.demands_new_password && machine.error.is_empty();
+    let waiting = Vec::from_iter(found.extract_if(.., |(_, machine)| is_waiting(machine)));
+    let mut again = Vec::new();
+    for (entry, machine) in waiting {
+        eprintln!("{}: the BMC demands a new password, and gets one", escaped(&entry.label));
+        let request = GetNodeRequest { node: machine.node_id.clone(), ..Default::default() };
+        let node = session.client.get_node(request).await?;
+        let goal = Goal::State("manageable");
+        // `manage` also fails after the change, if the BMC has several systems.
+        let managed =
+            follow(session, node, &goal, Default::default(), poll_interval(1), &|_: &Node| {})
+                .await;
+        again.push((entry, machine, managed.err()));
+    }
+    let changed = send(session, &Vec::from_iter(again.iter().map(|it| it.0))).await?;
+    for (entry, first, mut failure) in again {
+        for (_, machine) in changed.iter().filter(|(other, _)| std::ptr::eq(*other, entry)) {
+            match failure
+                .take()
+                .filter(|_| machine.demands_new_password || !machine.error.is_empty())
+            {
+                Some(failure) => failures.push((first.name.clone(), failure)),
+                None => found.push((entry, machine.clone())),
             }
         }
-        if silent > 0 {
-            eprintln!(
-                "{silent} addresses of the ranges have no BMC that answers by Redfish; `bessemer \
-                 bmc probe --from-conductor ADDRESS` shows why"
-            );
-        }
-        if bmcs.is_empty() && failures.is_empty() {
-            return Err(Failure::failed("no BMC was found"));
-        }
-        Ok((bmcs, failures))
     }
+    let mut enrolled = Vec::new();
+    for (entry, mut machine) in found {
+        machine.error = with_login_options(&machine.error);
+        match failure_of(&machine) {
+            Some(failure) => failures.push((entry.label.clone(), failure)),
+            None => enrolled.push(machine),
+        }
+    }
+    Ok(enrolled)
+}
+
+async fn send<'a>(
+    session: &Session,
+    entries: &[&'a Entry],
+) -> Result<Vec<(&'a Entry, EnrolledMachine)>, Failure> {
+    let mut found = Vec::new();
+    for entries in entries.chunks(AT_ONCE) {
+        let serials =
+            (0..).zip(entries).filter_map(|(index, entry)| Some((index, entry.serial.clone()?)));
+        let request = message!(EnrollMachinesRequest {
+            machines: entries.iter().map(|entry| entry.request.clone()).collect(),
+            ports: entries.iter().flat_map(|entry| entry.ports.clone()).collect(),
+            serial_numbers: serials.collect(),
+            discover: true,
+            manage: true,
+        });
+        let machines = session.client.enroll_machines(request).await?.machines;
+        found
+            .extend(machines.into_iter().map(|machine| (entries[machine.index as usize], machine)));
+    }
+    Ok(found)
 }
 
 pub(crate) async fn read_certificate(
@@ -156,7 +225,16 @@ pub(crate) async fn read_certificate(
     address: &str,
     conductor_group: &str,
 ) -> Result<ProbeBmcResponse, Failure> {
-    let mut request = ProbeBmcRequest::default();
+    probe(session, address, conductor_group, false).await
+}
+
+async fn probe(
+    session: &Session,
+    address: &str,
+    conductor_group: &str,
+    read_labels: bool,
+) -> Result<ProbeBmcResponse, Failure> {
+    let mut request = message!(ProbeBmcRequest { read_labels });
     request.driver_info = Some(to_struct(&driver_info(address, None, &[])?));
     conductor_group.clone_into(&mut request.conductor_group);
     Ok(session.client.probe_bmc(request).await?)

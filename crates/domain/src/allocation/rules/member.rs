@@ -24,8 +24,10 @@ impl State {
         let document = |(range, address): (&AddressRange, _)| {
             range.network_data(address, &self.links_for(node, range)?).as_object().cloned()
         };
+        let name = allocation.spec.name.as_ref().map(ToString::to_string);
         Some(Member {
-            host_name: allocation.spec.name.as_ref().map(ToString::to_string),
+            // A single allocation has its group's name, which is that of a job and not of a host.
+            host_name: name.filter(|name| *name != membership.group),
             address: membership.address,
             network_data: membership.addresses.as_ref().zip(membership.address).and_then(document),
         })

@@ -1,6 +1,8 @@
 //! The settings of the BMC, and the requests to change them. Writes `power`, `management`, and the
 //! boot settings and health in `machine`.
 
+pub(crate) mod console;
+pub(crate) mod login;
 pub(crate) mod power;
 
 use crate::bmc::{ManagementChange, ManagementRequest, PowerRequest, PowerTarget};

@@ -34,6 +34,9 @@ pub(crate) struct FirmwareUpdates {
     /// Whether the last plan has sent an image.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_flashed: bool,
+    /// Whether the last plan has changed the BMC's password or settings.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) has_changed_bmc: bool,
 }
 
 impl FirmwareUpdates {
@@ -64,9 +67,12 @@ impl FirmwareUpdates {
             }
             Event::CheckpointReached { checkpoint } => {
                 self.has_flashed |= checkpoint.name == Checkpoint::SENDS_FIRMWARE;
+                self.has_changed_bmc |= [Checkpoint::PASSWORD_CHANGED, Checkpoint::CHANGES_BMC]
+                    .contains(&checkpoint.name.as_str());
             }
             Event::PlanStarted { plan } => {
-                (self.has_restarted, self.has_flashed) = (false, false);
+                (self.has_restarted, self.has_flashed, self.has_changed_bmc) =
+                    (false, false, false);
                 self.may_be_running |=
                     plan.steps.iter().any(|it| it.step.interface() == "firmware");
             }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::allocation::{AllocationSpec, GroupRequest};
+use crate::bmc::login::Derivation;
 use crate::bmc::{ManagementRequest, PowerState};
 use crate::conductor::{PublishTarget, Registration};
 use crate::deployment::{DriveHolder, InstallerStatus, StoredRequest};
@@ -532,6 +533,10 @@ pub enum CommandBody {
     GrowGroup { group: String, allocations: Vec<AllocationId>, ttl_seconds: Option<u32> },
     /// Moves an allocation to a spare node, and raises an alert with `reason` on the one it had.
     ReplaceAllocation { allocation: AllocationId, reason: Option<String> },
+    /// Records that the caller reads the password of the node's BMC.
+    RevealPassword { node: NodeId },
+    /// Has the conductor try a derived password, and store it if the BMC accepts it.
+    RecoverPassword { node: NodeId, derivation: Derivation, force: bool },
 }
 
 impl From<Order> for CommandBody {

@@ -53,6 +53,8 @@ impl CommandBody {
             Self::ReleaseTurn { .. } => "release_turn",
             Self::SkipTurn { .. } => "skip_turn",
             Self::SetAlert { .. } => "set_alert",
+            Self::RevealPassword { .. } => "reveal_password",
+            Self::RecoverPassword { .. } => "recover_password",
             Self::GrowGroup { .. } => "grow_group",
             Self::ReplaceAllocation { .. } => "replace_allocation",
             Self::RegisterConductor { .. } => "register_conductor",

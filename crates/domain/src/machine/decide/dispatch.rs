@@ -84,6 +84,10 @@ pub(super) fn dispatch(state: &State, command: &Command) -> Decision {
             let events = fitness::decide::health_read(state, node, *health, cause.as_deref());
             Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
         }
+        Body::RevealPassword { node } => crate::bmc::decide::login::reveal(known(state, *node)?),
+        Body::RecoverPassword { node, derivation, force } => {
+            crate::bmc::decide::login::recover(state, known(state, *node)?, derivation, *force)
+        }
         Body::SetAlert { node, source, alert } => {
             fitness::decide::set(state, known(state, *node)?, source, alert.as_ref(), project)
         }

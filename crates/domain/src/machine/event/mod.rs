@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::EarlyBoot;
 use crate::allocation::{AllocationOutcome, AllocationSpec, Expiry, Membership};
+use crate::bmc::login::{Candidate, Derivation};
 use crate::bmc::{BootOnce, ManagementChange, PowerCause, PowerState, PowerTarget};
 use crate::boot::BootMode;
 use crate::conductor::{PublishTarget, Registration};
@@ -999,4 +1000,40 @@ pub enum Event {
         /// The node that it has now.
         to: NodeId,
     },
+    /// The conductor is about to ask the BMC for a new password.
+    #[serde(rename = "node.password_change_begun")]
+    PasswordChangeBegun {
+        /// The inputs of the new password, which are no secret.
+        derivation: Derivation,
+    },
+    /// The conductor is about to send a login whose password may be wrong.
+    #[serde(rename = "node.login_tried")]
+    LoginTried {
+        /// The password that it sends.
+        candidate: Candidate,
+    },
+    /// The BMC has accepted the stored password.
+    #[serde(rename = "node.login_accepted")]
+    LoginAccepted {
+        /// False while the BMC may still carry out a change.
+        is_final: bool,
+    },
+    /// The BMC has rejected every password that it might have.
+    #[serde(rename = "node.login_rejected")]
+    LoginRejected {},
+    /// The BMC has accepted a derived password. A `node.updated` stores it.
+    #[serde(rename = "node.password_changed")]
+    PasswordChanged {
+        /// A digest by which the password is recognized.
+        digest: String,
+    },
+    /// An admin has asked the conductor to try a derived password.
+    #[serde(rename = "node.password_recovery_requested")]
+    PasswordRecoveryRequested {
+        /// The inputs of that password.
+        derivation: Derivation,
+    },
+    /// An admin has read the BMC's password.
+    #[serde(rename = "node.password_revealed")]
+    PasswordRevealed {},
 }

@@ -123,7 +123,7 @@ impl State {
             self.restored = Some(Restored { id: *restoration, from_revision: *from_revision });
             let ids: Vec<_> = self.records.keys().copied().collect();
             for id in ids {
-                self.records[&id].mark_restored();
+                self.records[&id].mark_restored(record.at);
             }
             // The hosts may have newer credentials, and a join token may have been used since.
             let site = Arc::make_mut(&mut self.site);

@@ -132,11 +132,12 @@ impl NodeRecord {
     }
 
     /// Holds the node after a restore, and marks what the machine may no longer have.
-    pub(crate) fn mark_restored(&mut self) {
+    pub(crate) fn mark_restored(&mut self, at: Timestamp) {
         let parts = Arc::make_mut(self.parts.get_or_insert_default());
         parts.hold = Some(Hold::after_restore(&self.node, parts.hold.as_ref()));
         parts.storage.mark_restored(&self.node);
         parts.erasure.mark_outdated();
+        crate::bmc::fold::login::mark_restored(&mut parts.login, &self.node, at);
         parts.network.is_stale = self.node.spec.network_backend().is_some();
     }
 

@@ -8,6 +8,7 @@ use super::sparse::Sparse;
 use super::{NodeChange, Storage};
 use crate::agent::fold::Agent;
 use crate::bmc;
+use crate::bmc::login::Login;
 use crate::boot::SeenBoot;
 use crate::deployment::fold::inheritance::Inheritance;
 use crate::deployment::fold::source_rights::{self, RightsById};
@@ -17,6 +18,7 @@ use crate::firmware::fold::FirmwareUpdates;
 use crate::fitness::fold::Fitness;
 use crate::identity::fold::Identity;
 use crate::machine::{Event, Hold};
+use crate::model::Timestamp;
 use crate::model::ids::CommandId;
 use crate::model::json::is_default;
 use crate::network::{self, Attachment};
@@ -61,6 +63,10 @@ pub(crate) struct Parts {
     pub(crate) warnings: Warnings,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) fitness: Fitness,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) login: Login,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) console_log_since: Option<Timestamp>,
 }
 
 impl Parts {
@@ -119,8 +125,10 @@ impl Parts {
             .as_ref()
             .is_some_and(|it| [PlanKind::Clean, PlanKind::Stage].contains(&it.kind));
         let written = deployments(node, previous).next().filter(|_| !waits);
+        let of_console_log = self.console_log_since.and_then(|_| bmc::fold::console::owner(node));
         self.tenures.fold(node, change);
         self.fold_subjects(node, change);
+        bmc::fold::console::fold(&mut self.console_log_since, &of_console_log, node, change.at());
         let mut held = deployments(node, self.storage.previous_deployment());
         self.tenures.finish(node, written.filter(|id| held.all(|it| it != *id)), change);
         // The label of a deployment arrives before the deployment.
@@ -145,6 +153,7 @@ impl Parts {
         faults::fold(node, change);
         bmc::fold::fold(node, self.hold.as_ref(), self.tenures.has_remains(node), change);
         crate::bmc::fold::power::fold(&mut self.is_power_from_backup, change);
+        bmc::fold::login::fold(&mut self.login, node, change);
         network::fold::fold(&mut self.network, change);
         self.fold_last_subjects(node, change);
     }

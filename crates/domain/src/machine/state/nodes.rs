@@ -99,6 +99,19 @@ impl State {
         found.into_iter().filter_map(|(_, id)| self.node(*id)).collect()
     }
 
+    /// The nodes that reach any system of the same BMC as `spec`. Incomplete in a share.
+    pub fn nodes_on_controller_of<'a>(
+        &'a self,
+        spec: &NodeSpec,
+    ) -> impl Iterator<Item = &'a Node> + use<'a> {
+        BmcTarget::of(spec).into_iter().flat_map(|BmcTarget { controller, .. }| {
+            let first = BmcTarget { controller: controller.clone(), system: None };
+            let later = self.indexes.nodes_by_bmc.range((first, NodeId::new(Uuid::nil()))..);
+            let same = later.take_while(move |(target, _)| target.controller == controller);
+            same.filter_map(|(_, id)| self.node(*id))
+        })
+    }
+
     /// The number of nodes.
     #[must_use]
     pub fn node_count(&self) -> usize {

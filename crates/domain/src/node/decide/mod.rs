@@ -163,6 +163,7 @@ pub(crate) fn delete(state: &State, node: &Node) -> Decision {
         return Err(RequestError::of_node(&node.label(), Cause::NodeAllocated, reason));
     }
     crate::network::decide::check_delete(state, node)?;
+    crate::bmc::decide::login::check_delete(state, node)?;
     // The node's events come first, so that it is the outcome's subject.
     let mut events = Vec::new();
     if !node.spec.lessee.is_empty() {

@@ -96,6 +96,9 @@ pub(crate) fn record(state: &State, node: &Node, observation: &Observation) -> D
         Observation::Kexec(deployment, phase) => {
             events.extend(crate::boot::decide::advance(state, node, *deployment, *phase)?);
         }
+        Observation::Login(report) => {
+            events.extend(crate::bmc::decide::login::reported(state, node, report)?);
+        }
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }

@@ -41,6 +41,7 @@ fn is_ended_by(topic: Topic, node: &Node, change: &NodeChange<'_>) -> bool {
         Topic::Boot => matches!(event, Event::DeploymentCleared {}),
         Topic::UncleanedDisks => matches!(event, Event::ErasureRecorded { .. }),
         Topic::IdleTimeout
+        | Topic::Login
         | Topic::Drivers
         | Topic::Ramdisk
         | Topic::Flapping

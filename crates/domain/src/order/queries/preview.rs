@@ -463,7 +463,8 @@ fn boots(node: &Node, plans: &[Plan], is_agent_outdated: bool) -> usize {
             // Each update activates its own images, and settings share the restart of one.
             let shared = plan.sharing_restart(*index);
             let is_first = shared.start == *index && !plan.steps[shared].iter().any(is_update);
-            boots(&it.step) && (is_first || is_update(it))
+            let leaves_machine = it.step.of_bmc().is_some_and(|step| step.leaves_machine());
+            boots(&it.step) && !leaves_machine && (is_first || is_update(it))
         };
         plan.steps.iter().enumerate().filter(own).count()
     };

@@ -51,10 +51,10 @@ impl<'a> Runbooks<'a> {
     /// The reason to skip the node, if it has one now.
     pub(super) fn check(&self, state: &State, node: &Node) -> Result<(), String> {
         let (runbook, baseline) = self.of(node)?;
-        match baseline.drift(state.firmware_values(node.id)) {
-            Drift::Equal => Ok(()),
-            Drift::Different | Drift::Unknown => verb_for(state, node, runbook, baseline).map(drop),
+        if baseline.is_met(state.firmware_values(node.id)) {
+            return Ok(());
         }
+        verb_for(state, node, runbook, baseline).map(drop)
     }
 
     /// The number of the node's components that are known to need an image.
@@ -89,7 +89,7 @@ fn verb_for(
     baseline: &Baseline,
 ) -> Result<Verb, String> {
     use ProvisionState::{Active, Available, Manageable, ServiceFailed};
-    if baseline.drift(state.firmware_values(node.id)) == Drift::Equal {
+    if baseline.is_met(state.firmware_values(node.id)) {
         return Err(NO_DRIFT.to_owned());
     }
     state.check_controlled(node).map_err(|it| stored_text(&it))?;
@@ -137,8 +137,14 @@ pub(crate) fn order(
     // finished writing itself. A plan with an agent has its own last steps.
     let has_agent = steps.iter().any(|it| Step::asked_for(it.clone()).needs_agent());
     let was_off = node.power.state == Some(PowerState::Off) || node.machine.idle.is_some();
-    let powers_off =
-        was_off && baseline.has_all_versions() && !has_agent && !node.spec.disable_power_off;
+    let leaves_machine = |step: &RequestedStep| {
+        Step::asked_for(step.clone()).of_bmc().is_some_and(|step| step.leaves_machine())
+    };
+    let powers_off = was_off
+        && !steps.iter().all(leaves_machine)
+        && baseline.has_all_versions()
+        && !has_agent
+        && !node.spec.disable_power_off;
     steps.extend(powers_off.then(|| RequestedStep {
         step: "power_off".to_owned(),
         args: JsonMap::new(),
@@ -217,8 +223,11 @@ pub(super) fn end(
         return failed(format!("the update is {note}"));
     }
     let updates = &state.parts(id).firmware;
-    if !baseline.is_empty() && !updates.has_restarted && !updates.has_flashed && !plan.uses_agent()
-    {
+    let has_worked = updates.has_restarted
+        || updates.has_flashed
+        || updates.has_changed_bmc
+        || plan.uses_agent();
+    if !baseline.is_empty() && !has_worked {
         return Some(Event::RolloutNodeSkipped { node: id, reason: NO_DRIFT.to_owned() });
     }
     let stays_off = plan.steps.last().is_some_and(|it| matches!(it.step, Step::PowerOff(_)));

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Next, label_of, reason_to_stop, width};
 use crate::bmc::PowerState;
-use crate::firmware::baseline::{Baseline, Drift};
+use crate::firmware::baseline::Baseline;
 use crate::machine::State;
 use crate::model::ids::NodeId;
 use crate::rollout::{Group, Rollout, RolloutOptions, RolloutSpec, Schedule, Turns};
@@ -53,9 +53,7 @@ pub fn of(
     let baselines: Vec<_> = options.runbooks.iter().map(|it| Baseline::of(&it.steps)).collect();
     for node in ids.iter().filter_map(|id| state.node(*id)) {
         let runbook = options.runbook_of(node);
-        if runbook
-            .is_some_and(|it| baselines[it].drift(state.firmware_values(node.id)) == Drift::Equal)
-        {
+        if runbook.is_some_and(|it| baselines[it].is_met(state.firmware_values(node.id))) {
             unread.insert(node.id);
         }
         let is_running = node.deployment.is_some() && node.power.state != Some(PowerState::Off);

@@ -123,7 +123,9 @@ fn risk_of_firmware_step(step: &RequestedStep) -> Option<Risk> {
             | FirmwareStep::ResetBios
             | FirmwareStep::Update(_)
             | FirmwareStep::ApplyRaid(_)
-            | FirmwareStep::ResetBmc { .. },
+            | FirmwareStep::ResetBmc { .. }
+            | FirmwareStep::RotatePassword
+            | FirmwareStep::ApplyBmcSettings(_),
         )
         | None => Some(Risk::OutlivesCleaning),
     }

@@ -1,11 +1,14 @@
-//! A repeated enrollment updates the node's login and certificate.
+//! A repeated enrollment updates the node's login and certificate, and the address of a BMC that has moved.
 
+use bessemer_domain::bmc::login::PASSWORD_KEY;
 use bessemer_domain::model::JsonMap;
 use bessemer_domain::node::{FieldChange, Node, NodeSpec};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::mask;
 use serde_json::{Value, json};
+
+use super::discover::{ADDRESS_KEY, SYSTEM_KEY, Sighting};
 
 /// The changes for a node. Lists them, and all other differences, in `machine`. `info` is the
 /// node's `driver_info`, unsealed.
@@ -44,6 +47,64 @@ pub(super) fn changes(
         }
     }
     changes
+}
+
+/// The changes that lead a node to the new address of its BMC.
+pub(super) fn moved(
+    given: &NodeSpec,
+    current: &NodeSpec,
+    machine: &mut v1::EnrolledMachine,
+) -> Vec<FieldChange> {
+    let host = |spec: &NodeSpec| {
+        let address = spec.driver_info.get(ADDRESS_KEY)?.as_str()?;
+        let uri: axum::http::Uri = address.parse().ok()?;
+        Some(Value::from(uri.host()?.trim_matches(['[', ']'])))
+    };
+    let mut values =
+        [ADDRESS_KEY, SYSTEM_KEY].map(|key| (key, given.driver_info.get(key).cloned())).to_vec();
+    if current
+        .driver_info
+        .get("ipmi_address")
+        .is_some_and(|address| Some(address) == host(current).as_ref())
+    {
+        values.push(("ipmi_address", host(given)));
+    }
+    values.retain(|(key, value)| current.driver_info.get(*key) != value.as_ref());
+    machine.updated.extend(values.iter().map(|(key, _)| (*key).to_owned()));
+    values
+        .into_iter()
+        .map(|(key, value)| FieldChange::DriverInfoKey(key.to_owned(), value))
+        .collect()
+}
+
+/// A password that Bessemer has set is in no file. Another replaces it only if the node's own
+/// machine has just accepted that.
+pub(super) fn keep_rotated_password(
+    given: &mut NodeSpec,
+    node: &Node,
+    info: &JsonMap,
+    sighting: Sighting,
+) -> Result<(), Invalid> {
+    let is_same = given.driver_info.get(PASSWORD_KEY) == info.get(PASSWORD_KEY);
+    match sighting {
+        Sighting::None => given
+            .driver_info
+            .retain(|key, _| ![PASSWORD_KEY, "ipmi_password"].contains(&key.as_str())),
+        Sighting::Unknown | Sighting::DemandsNewPassword if !is_same => {
+            let name = node.label();
+            let reason = format!(
+                "has this address and a password that Bessemer has set, but the BMC is not recognized as \
+                 its own. If the node's BMC has moved, enroll its new address first. If it was reset or \
+                 replaced, set driver_info.redfish_password with `bessemer node set {name}`"
+            );
+            return Err(Invalid::new("node", &name, reason));
+        }
+        Sighting::Unknown
+        | Sighting::DemandsNewPassword
+        | Sighting::Known(_)
+        | Sighting::Moved(_) => {}
+    }
+    Ok(())
 }
 
 /// Refuses a protection that the node lacks. An enrollment does not apply it to an existing node, and

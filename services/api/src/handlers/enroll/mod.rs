@@ -2,20 +2,23 @@
 
 mod discover;
 mod existing;
+mod known;
 
 use std::collections::{HashMap, HashSet};
 
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::network::port::{LinkKey, MacAddress, PortChange};
-use bessemer_domain::node::{HardwareType, Node, ProvisionState};
+use bessemer_domain::network::port::{LinkKey, MacAddress, PortChange, PortSpec};
+use bessemer_domain::node::{FieldChange, HardwareType, Node, ProvisionState};
 use bessemer_domain::order::{Action, Order};
 use bessemer_domain::{Command, CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_wire::{json, port, spec};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
+use uuid::Uuid;
 
-use self::discover::{Candidate, NotEnrolled};
+use self::discover::{Candidate, NotEnrolled, SYSTEM_KEY, Sighting};
+use self::known::Known;
 use crate::handlers::api::{Api, Freshness};
 use crate::handlers::caller::{Caller, Requester};
 use crate::handlers::node::mistakes;
@@ -49,10 +52,20 @@ impl Api {
             return Err(Invalid::new("machines", &entries.len().to_string(), reason).into());
         }
         let ports = by_address(std::mem::take(&mut request.ports), &entries)?;
-        let discovers = request.discover;
+        let before = self.state(Freshness::Latest).await?;
+        let known = request.discover.then(|| Known::new(&before));
+        let found = join_all((0..).zip(entries).map(|(index, entry)| {
+            let serial = request.serial_numbers.get(&index).map(String::as_str);
+            self.candidates(requester, entry, known.as_ref(), serial)
+        }))
+        .await;
         let found =
-            join_all(entries.into_iter().map(|entry| self.candidates(requester, entry, discovers)))
-                .await;
+            (0..).zip(found).flat_map(|(index, all)| all.into_iter().map(move |it| (index, it)));
+        // The machines that have moved leave their addresses to the others.
+        let mut found = Vec::from_iter(found);
+        found.sort_by_key(|(_, candidate)| {
+            !matches!(candidate, Ok(Candidate { sighting: Sighting::Moved(_), .. }))
+        });
         let mut batch = Batch {
             api: self,
             request: &request,
@@ -62,21 +75,20 @@ impl Api {
             seen: HashSet::new(),
         };
         let mut work = Vec::new();
-        for (index, candidates) in (0..).zip(found) {
-            for candidate in candidates {
-                let mut machine = v1::EnrolledMachine::default();
-                machine.index = index;
-                let commands = candidate.and_then(|it| batch.decide(it, &mut machine));
-                let probe = batch.login_probe(&machine).filter(|_| commands.is_ok());
-                work.push(async move {
-                    let commands = Box::pin(self.check_login(requester, probe)).await.and(commands);
-                    self.finish_enrolling(machine, commands, request.dry_run).await
-                });
-                tokio::task::coop::consume_budget().await;
-            }
+        for (index, candidate) in found {
+            let mut machine = v1::EnrolledMachine::default();
+            machine.index = index;
+            let commands = candidate.and_then(|it| batch.decide(it, &mut machine));
+            let probe = batch.login_probe(&machine).filter(|_| commands.is_ok());
+            work.push(async move {
+                let commands = Box::pin(self.check_login(requester, probe)).await.and(commands);
+                self.finish_enrolling(machine, commands, request.dry_run).await
+            });
+            tokio::task::coop::consume_budget().await;
         }
         let mut response = v1::EnrollMachinesResponse::default();
         response.machines = stream::iter(work).buffered(COMMITS_AT_ONCE).collect().await;
+        response.machines.sort_by_key(|machine| machine.index);
         Ok(response)
     }
 
@@ -84,16 +96,17 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateNodeRequest,
-        discovers: bool,
+        known: Option<&Known<'_>>,
+        serial: Option<&str>,
     ) -> Vec<Result<Candidate, NotEnrolled>> {
         if !request.command_id.is_empty() {
             let reason = "is not used by EnrollMachines; omit it";
             return vec![Err(Invalid::new("command_id", &request.command_id, reason).into())];
         }
-        if !discovers {
-            return vec![Ok(Candidate { request, spare_name: None })];
-        }
-        match Box::pin(self.discover_systems(requester, request)).await {
+        let Some(known) = known else {
+            return vec![Ok(Candidate { request, spare_name: None, sighting: Sighting::None })];
+        };
+        match Box::pin(self.discover_systems(requester, known, request, serial)).await {
             Ok(candidates) => candidates.into_iter().map(Ok).collect(),
             Err(error) => vec![Err(error)],
         }
@@ -145,39 +158,25 @@ impl Batch<'_> {
         candidate: Candidate,
         machine: &mut v1::EnrolledMachine,
     ) -> Result<Vec<Command>, NotEnrolled> {
-        let Candidate { mut request, spare_name } = candidate;
-        if let Some(spare_name) = spare_name.filter(|_| self.named(&request.name).is_some()) {
-            request.name = spare_name;
+        let Candidate { mut request, spare_name, sighting } = candidate;
+        machine.demands_new_password = sighting == Sighting::DemandsNewPassword;
+        if let Some(spare_name) =
+            spare_name.as_ref().filter(|_| self.named(&request.name).is_some())
+        {
+            request.name.clone_from(spare_name);
         }
         machine.name.clone_from(&request.name);
         let mut commands = Vec::new();
-        let node = if let Some(node) = self.existing(&request)? {
-            machine.name = node.label();
-            machine.existed = true;
-            let id = node.id;
-            let given = spec::from_proto(request.spec.as_ref())?;
-            existing::check_protections(&self.state, &given, node)?;
-            let changes = existing::changes(
-                &given,
-                &node.spec,
-                &self.api.unsealed_driver_info(node),
-                machine,
-            );
-            if !changes.is_empty() {
-                let expected_version = Some(node.version);
-                commands.push(self.apply(CommandBody::UpdateNode {
-                    node: id,
-                    expected_version,
-                    changes,
-                })?);
+        let existing = match sighting.node().and_then(|id| self.state.node(id)) {
+            Some(node) if self.seen.contains(&node.id) => {
+                return Err(taken("the machine".to_owned(), node));
             }
-            let lacks = |address: &String| {
-                self.state.ports().of(id).all(|it| address.parse() != Ok(it.spec.address))
-            };
-            if request.port_addresses.iter().any(lacks) || !self.port_updates(id)?.is_empty() {
-                machine.not_applied.push("ports".to_owned());
-            }
-            id
+            Some(node) => Some(node),
+            None => self.existing(&request)?,
+        };
+        let node = if let Some(node) = existing.cloned() {
+            commands = self.update(&node, &request, (sighting, spare_name.as_deref()), machine)?;
+            node.id
         } else {
             self.check_unused(&request)?;
             check_address(&spec::from_proto(request.spec.as_ref())?)?;
@@ -199,6 +198,68 @@ impl Batch<'_> {
             commands.push(self.apply(CommandBody::from(
                 Order::new(node, Action::Manage).at_version(expected_version),
             ))?);
+        }
+        Ok(commands)
+    }
+
+    /// The commands for a machine that has a node.
+    fn update(
+        &mut self,
+        node: &Node,
+        request: &v1::CreateNodeRequest,
+        (sighting, spare_name): (Sighting, Option<&str>),
+        machine: &mut v1::EnrolledMachine,
+    ) -> Result<Vec<Command>, NotEnrolled> {
+        machine.name = node.label();
+        machine.existed = true;
+        let mut given = spec::from_proto(request.spec.as_ref())?;
+        existing::check_protections(&self.state, &given, node)?;
+        let info = self.api.unsealed_driver_info(node);
+        let is_rotated = self.api.rotated_password(&self.state, node).is_some();
+        if is_rotated {
+            existing::keep_rotated_password(&mut given, node, &info, sighting)?;
+        }
+        let mut changes = existing::changes(&given, &node.spec, &info, machine);
+        if matches!(sighting, Sighting::Moved(_)) {
+            changes.extend(existing::moved(&given, &node.spec, machine));
+        }
+        let mut commands = Vec::new();
+        // Its BMC demanded a new password, and showed nothing when the node was created.
+        let is_incomplete = is_rotated
+            && !node.spec.driver_info.contains_key(SYSTEM_KEY)
+            && given.driver_info.contains_key(SYSTEM_KEY)
+            && sighting != Sighting::None;
+        if is_incomplete {
+            changes.push(FieldChange::DriverInfoKey(
+                SYSTEM_KEY.to_owned(),
+                given.driver_info.remove(SYSTEM_KEY),
+            ));
+            if spare_name == Some(&machine.name) {
+                changes.push(FieldChange::Name(spec::name_from_proto(&request.name)?));
+                machine.name.clone_from(&request.name);
+            }
+        }
+        if !changes.is_empty() {
+            let expected_version = Some(node.version);
+            commands.push(self.apply(CommandBody::UpdateNode {
+                node: node.id,
+                expected_version,
+                changes,
+            })?);
+        }
+        let addresses = request.port_addresses.iter().filter_map(|address| address.parse().ok());
+        let mut lacked: Vec<MacAddress> = addresses.collect();
+        lacked.retain(|address| {
+            self.state.ports().of(node.id).all(|port| port.spec.address != *address)
+        });
+        if is_incomplete {
+            for address in lacked {
+                let (port, spec) =
+                    (Uuid::now_v7().into(), Box::new(PortSpec::new(node.id, address)));
+                commands.push(self.apply(CommandBody::CreatePort { port, spec })?);
+            }
+        } else if !lacked.is_empty() || !self.port_updates(node.id)?.is_empty() {
+            machine.not_applied.push("ports".to_owned());
         }
         Ok(commands)
     }

@@ -1,5 +1,6 @@
 //! Compares what a client has with a node's stored values, secrets included.
 
+use bessemer_domain::bmc::login::PASSWORD_KEY;
 use bessemer_domain::deployment::queries::{Policy, Request, Verdict, compare};
 use bessemer_domain::deployment::{Deployment, ImageChecksum};
 use bessemer_domain::model::JsonMap;
@@ -36,6 +37,13 @@ impl Api {
                 .filter(|(key, value)| masked[*key] != **value || mask::may_hold_sealed(key, value))
                 .filter(|(key, value)| *value != mask::MASK && stored.get(*key) != Some(value));
             response.paths.extend(different.map(|(key, _)| format!("{field}.{key}")));
+        }
+        if self.rotated_password(&state, node).is_some() {
+            // The change has removed the password for IPMI, unless that is another account's.
+            let has_own = node.spec.driver_info.contains_key("ipmi_password");
+            let keys = [PASSWORD_KEY].into_iter().chain((!has_own).then_some("ipmi_password"));
+            response.rotated_paths.extend(keys.map(|key| format!("spec.driver_info.{key}")));
+            response.paths.retain(|path| !response.rotated_paths.contains(path));
         }
         Ok(response)
     }

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use bessemer_domain::firmware::baseline::{Baseline, Drift};
+use bessemer_domain::firmware::baseline::Baseline;
 use bessemer_domain::rollout::queries::edited_runbooks;
 use bessemer_domain::rollout::{KeyLimit, Rollout, RolloutOptions, Standing};
 use bessemer_domain::{Invalid, RequestError, State};
@@ -61,7 +61,7 @@ pub(super) fn add_drift(state: &State, options: &RolloutOptions, nodes: &mut [v1
             "its firmware has not been read".clone_into(&mut planned.reason);
             continue;
         }
-        if let Some(values) = values.filter(|it| baseline.drift(Some(*it)) == Drift::Equal) {
+        if let Some(values) = values.filter(|it| baseline.is_met(Some(*it))) {
             let age = quantity::age(Some(&time::to_proto(values.read_at)), SystemTime::now());
             planned.reason =
                 format!("had no drift {age} ago; it is skipped if a new reading agrees");

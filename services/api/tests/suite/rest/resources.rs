@@ -280,6 +280,7 @@ async fn shows_firmware_and_sets_secure_boot_by_step() {
     };
     let firmware = Firmware {
         bios_registry: serde_json::Map::new(),
+        bmc_settings: Default::default(),
         bios: bios_settings.as_object().unwrap().clone(),
         secure_boot: Some(true),
         components: vec![component],

@@ -207,12 +207,10 @@ impl Consoles {
             Err(error) => return Some(chain(&error)),
         };
         tracing::info!(node.id = %node, audit.who = open.actor, "serial console opened");
-        let mut transcript = Transcript::new(self.logs.clone(), node);
-        let record = |printed: &[u8]| {
-            if self.is_recorded(node) {
-                transcript.push(printed);
-            }
-        };
+        let has_ssh =
+            self.gate.has(node, |node| node.spec.driver_info.contains_key("console_ssh_hostkey"));
+        let mut transcript = self.transcript(node, open.is_site_operator && has_ssh);
+        let record = |printed: &[u8]| transcript.push(printed);
         let reason = tokio::select! {
             reason = carry(line, requests, outbox, record) => reason,
             reason = end => reason,
@@ -226,6 +224,10 @@ impl Consoles {
         reason
     }
 
+    fn transcript(&self, node: NodeId, may_be_shell: bool) -> Transcript {
+        Transcript::new(self.logs.clone(), self.gate.cluster.replica.clone(), node, may_be_shell)
+    }
+
     async fn open(
         &self,
         node: NodeId,
@@ -233,7 +235,11 @@ impl Consoles {
         is_site_operator: bool,
     ) -> Result<SerialConsole, BmcError> {
         let epoch = self.gate.cluster.replica.state().node(node).map_or(0, |node| node.epoch());
-        self.gate.bmc(node, Epoch(epoch))?.serial_console(take_over, is_site_operator).await
+        self.gate
+            .connect(node, Epoch(epoch))
+            .await?
+            .serial_console(take_over, is_site_operator)
+            .await
     }
 }
 

@@ -1,4 +1,4 @@
-//! Records a console into the operation's log while the machine runs an agent or installer.
+//! Keeps a console open while it has a log and no person uses it.
 
 use std::collections::HashSet;
 use std::collections::hash_map::Entry;
@@ -6,10 +6,7 @@ use std::pin::pin;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::plan::Step;
-use bessemer_domain::site::settings;
 use bessemer_hardware::SerialConsole;
 use bessemer_runtime::chain;
 use bessemer_runtime::text::legacy::NO_CONSOLE;
@@ -18,7 +15,7 @@ use tokio::io::{AsyncReadExt, DuplexStream};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::transcript::Transcript;
+use super::transcript::Destination;
 use super::{Consoles, Holder, PRINTED_BYTES_MAX};
 use crate::bmc::identity::BmcError;
 use crate::logs::Source;
@@ -26,57 +23,80 @@ use crate::logs::Source;
 /// Each attempt is a login at the BMC.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
+/// After a refusal, which may be that of the password.
+const REFUSED_PAUSE: Duration = Duration::from_hours(1);
+
 /// After this much silence, an unfinished line is logged.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
 
-/// A tenant's own system is never recorded.
-fn is_wanted(state: &State, node: NodeId) -> bool {
-    state.site().setting(settings::RECORD_CONSOLES) == Some(true)
-        && state.node(node).is_some_and(|node| {
-            let step = node.current_step().map(|(.., planned)| &planned.step);
-            (node.expects_agent() || node.expects_installer())
-                && !matches!(step, Some(Step::BootInstance | Step::BootRamdisk))
-        })
-}
-
 impl Consoles {
-    /// Starts the recording, if the site has asked for it and it is not running.
+    /// Starts the recording, if the site or the tenant has asked for it and it is not running.
     pub(crate) fn record(&self, node: NodeId) {
-        if self.gate.cluster.replica.look(|state| is_wanted(state, node))
+        let wanted = self
+            .gate
+            .cluster
+            .replica
+            .look(|state| Destination::of(state, node).filter(|_| self.has(state, node)));
+        if let Some(destination) = wanted
+            && self.gate.cluster.has_lease()
             && self.recorded().insert(node)
         {
-            self.running.spawn(self.clone().record_to_end(node));
+            self.running.spawn(self.clone().record_to_end(node, destination));
         }
     }
 
-    pub(super) fn is_recorded(&self, node: NodeId) -> bool {
-        self.recorded().contains(&node)
+    /// [`Self::record`] for a deployed system. An operation's recording starts with its boot.
+    pub(crate) fn record_system(&self, node: NodeId) {
+        let wanted = self.gate.cluster.replica.look(|state| Destination::of(state, node));
+        if matches!(wanted, Some(Destination::System(_))) {
+            self.record(node);
+        }
     }
 
     fn recorded(&self) -> MutexGuard<'_, HashSet<NodeId>> {
         self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn record_to_end(self, node: NodeId) {
-        let unwanted =
-            self.gate.cluster.replica.until(|state| (!is_wanted(state, node)).then_some(()));
+    async fn record_to_end(self, node: NodeId, destination: Destination) {
+        let unwanted = self
+            .gate
+            .cluster
+            .replica
+            .until(|state| (Destination::of(state, node) != Some(destination)).then_some(()));
         let end = async {
             tokio::select! { () = unwanted => {}, () = self.lost(node) => {} }
         };
         let end = end.boxed().shared();
         while end.clone().now_or_never().is_none() {
-            let Err(error) = Box::pin(self.record_once(node, end.clone())).await else { continue };
-            self.logs.append(node, Source::Conductor, &format!("{NO_CONSOLE}{}", chain(&error)));
-            let pause = if error.is_retryable() { RETRY_PAUSE } else { Duration::MAX };
+            let recorded = Box::pin(self.record_once(node, destination, end.clone())).await;
+            let Err(error) = recorded else { continue };
+            let cause = chain(&error);
+            match destination {
+                Destination::Operation => {
+                    self.logs.append(node, Source::Conductor, &format!("{NO_CONSOLE}{cause}"))
+                }
+                Destination::System(since) => {
+                    // The cause names the BMC, which a tenant does not see.
+                    tracing::warn!(node.id = %node, cause, "cannot record the serial console");
+                    self.logs.append_to_console(
+                        node,
+                        since,
+                        "(the console cannot be opened, so lines may be missing)",
+                    );
+                }
+            }
+            let pause = if error.is_retryable() { RETRY_PAUSE } else { REFUSED_PAUSE };
             timeout(pause, end.clone()).await.ok();
         }
         self.recorded().remove(&node);
+        self.record_system(node);
     }
 
     /// Waits until the console is free, and records it until the end or until a person wants it.
     async fn record_once(
         &self,
         node: NodeId,
+        destination: Destination,
         end: impl Future<Output = ()>,
     ) -> Result<(), BmcError> {
         let mut end = pin!(end);
@@ -85,7 +105,8 @@ impl Consoles {
             wanted = self.take_when_free(node) => wanted,
         };
         let recorded = async {
-            let SerialConsole { line, end: released } = self.open(node, false, true).await?;
+            let SerialConsole { line, end: released } =
+                self.open(node, false, destination == Destination::Operation).await?;
             tokio::select! {
                 () = self.transcribe(node, line) => {}
                 () = end => {}
@@ -126,7 +147,7 @@ impl Consoles {
     }
 
     async fn transcribe(&self, node: NodeId, mut line: DuplexStream) {
-        let mut transcript = Transcript::new(self.logs.clone(), node);
+        let mut transcript = self.transcript(node, false);
         let mut bytes = vec![0; PRINTED_BYTES_MAX];
         loop {
             match timeout(FLUSH_AFTER, line.read(&mut bytes)).await {

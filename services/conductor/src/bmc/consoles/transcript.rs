@@ -1,7 +1,10 @@
 //! Turns the bytes that a console prints into lines of a log.
 
 use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::site::settings;
+use bessemer_domain::{State, Timestamp};
 
+use crate::cluster::replica::Replica;
 use crate::logs::{Logs, Source};
 
 /// Firmware draws whole screens without a line break.
@@ -41,20 +44,60 @@ impl Splitter {
     }
 }
 
+/// The log to which a console goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Destination {
+    /// That of the operation, while an agent or installer runs.
+    Operation,
+    /// That of the deployed system, which began at this time.
+    System(Timestamp),
+}
+
+impl Destination {
+    /// A tenant's own system is recorded only at its request, and never in an operation's log.
+    pub(super) fn of(state: &State, id: NodeId) -> Option<Self> {
+        let node = state.node(id)?;
+        if node.shows_own_system() {
+            return state
+                .console_log_since(id)
+                .filter(|_| node.asks_for_console_log())
+                .map(Self::System);
+        }
+        let is_recorded = state.site().setting(settings::RECORD_CONSOLES) == Some(true);
+        (is_recorded && (node.expects_agent() || node.expects_installer()))
+            .then_some(Self::Operation)
+    }
+}
+
 pub(super) struct Transcript {
     logs: Logs,
+    replica: Replica,
     node: NodeId,
+    destination: Option<Destination>,
+    /// Whether the output may come from the BMC's own shell, which no tenant may read.
+    may_be_shell: bool,
     splitter: Splitter,
 }
 
 impl Transcript {
-    pub(super) fn new(logs: Logs, node: NodeId) -> Self {
-        Self { logs, node, splitter: Splitter::default() }
+    pub(super) fn new(logs: Logs, replica: Replica, node: NodeId, may_be_shell: bool) -> Self {
+        Self { logs, replica, node, destination: None, may_be_shell, splitter: Splitter::default() }
     }
 
     pub(super) fn push(&mut self, printed: &[u8]) {
+        let destination = self.replica.look(|state| Destination::of(state, self.node));
+        if std::mem::replace(&mut self.destination, destination) != destination {
+            // The unfinished line is another system's.
+            self.splitter = Splitter::default();
+        }
         for line in printed.iter().filter_map(|byte| self.splitter.push(*byte)) {
-            self.logs.append(self.node, Source::Console, &line);
+            match destination {
+                Some(Destination::Operation) => self.logs.append(self.node, Source::Console, &line),
+                Some(Destination::System(since)) if !self.may_be_shell => {
+                    self.logs.append_to_console(self.node, since, &line);
+                }
+                Some(Destination::System(_)) | None => {}
+            }
         }
     }
 

@@ -12,6 +12,7 @@ use bessemer_hardware::{
     PendingSettings, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Traces, Update,
     UpdateRules, Upkeep, Volume, WantedVolume, Written,
 };
+use futures::future::BoxFuture;
 
 use super::{Bmc, Medium, boot_mode_to_hardware};
 use crate::bmc::false_off;
@@ -386,6 +387,35 @@ impl Bmc<'_> {
             Upkeep::ClearJobs | Upkeep::Restart => self.permit().await?,
         };
         Ok(self.machine.maintain(upkeep, &|| permit.entitled()).await?)
+    }
+
+    /// Confirms the machine, and finds the login's account. A BMC that demands a new password shows
+    /// no identity.
+    pub(crate) async fn account(&self) -> Result<hardware::Account, BmcError> {
+        match self.permit().await {
+            Err(BmcError::Hardware(error)) if error.demands_new_password() => {}
+            permit => drop(permit?),
+        }
+        Ok(self.machine.account().await?)
+    }
+
+    /// Must follow [`Self::account`] at once, which stands for the permit.
+    pub(crate) async fn change_password(
+        &self,
+        account: &hardware::Account,
+        password: &str,
+    ) -> Result<(), HardwareError> {
+        let entitled =
+            || -> BoxFuture<'_, ()> { Box::pin(self.cluster.entitled(self.node, self.epoch)) };
+        self.machine.change_password(account, password, &entitled).await
+    }
+
+    pub(crate) async fn change_bmc_settings(
+        &self,
+        wanted: &hardware::BmcSettings,
+    ) -> Result<(), BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.change_bmc_settings(wanted, &|| permit.entitled()).await?)
     }
 
     pub(crate) async fn subscriptions(

@@ -1,6 +1,7 @@
 //! The gate for BMC requests: it checks the claim and the machine's identity before each change.
 
 mod calls;
+mod login;
 
 use std::sync::Arc;
 
@@ -14,7 +15,10 @@ use bessemer_domain::node::{Node, NodeSpec};
 use bessemer_domain::plan::StepStatus;
 use bessemer_hardware as hardware;
 use bessemer_hardware::{HardwareError, Scope};
+use bessemer_secrets::KeyRing;
 
+pub(crate) use self::login::Knowledge;
+use self::login::Turns;
 use super::identity::{self, BmcError, Permit, Unidentified};
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
@@ -28,6 +32,16 @@ pub(crate) trait Drivers: Send + Sync {
         own: &ConductorId,
         epoch: Epoch,
     ) -> Result<Box<dyn hardware::Bmc>, HardwareError>;
+
+    /// The client for a Redfish BMC, with another password than the node's.
+    fn with_password(
+        &self,
+        node: &Node,
+        password: &str,
+    ) -> Result<Box<dyn hardware::Bmc>, HardwareError>;
+
+    /// The keys that seal and derive passwords.
+    fn keys(&self) -> Option<&KeyRing>;
 }
 
 /// The origin of the medium in a virtual drive, as far as the conductor knows it.
@@ -44,11 +58,16 @@ pub(crate) enum Medium {
 pub(crate) struct Gate {
     pub(super) cluster: Cluster,
     drivers: Arc<dyn Drivers>,
+    turns: Arc<Turns>,
 }
 
 impl Gate {
     pub(crate) fn new(cluster: Cluster, drivers: Arc<dyn Drivers>) -> Self {
-        Self { cluster, drivers }
+        Self { cluster, drivers, turns: Arc::default() }
+    }
+
+    pub(crate) fn keys(&self) -> Option<&KeyRing> {
+        self.drivers.keys()
     }
 
     /// Whether the node's record passes `check`.
@@ -56,8 +75,32 @@ impl Gate {
         self.cluster.replica.look(|state| state.node(node).is_some_and(check))
     }
 
-    /// The node's BMC, for requests under the claim with `epoch`.
+    /// [`Self::bmc`], after a doubt about the login has been settled.
+    pub(crate) async fn connect(
+        &self,
+        node: NodeId,
+        epoch: Epoch,
+    ) -> Result<Bmc<'_>, HardwareError> {
+        if self.doubt(node).is_some() {
+            Box::pin(self.settle_login(node, epoch, Knowledge::None)).await?;
+        }
+        self.bmc(node, epoch)
+    }
+
+    /// The node's BMC, for requests under the claim with `epoch`. Fails while its login is in doubt.
     pub(crate) fn bmc(&self, node: NodeId, epoch: Epoch) -> Result<Bmc<'_>, HardwareError> {
+        match self.doubt(node) {
+            Some(doubt) => Err(login::held_back(&doubt)),
+            None => self.bmc_with_stored_password(node, epoch),
+        }
+    }
+
+    /// For the change of the password, which has just tried the stored one.
+    pub(crate) fn bmc_with_stored_password(
+        &self,
+        node: NodeId,
+        epoch: Epoch,
+    ) -> Result<Bmc<'_>, HardwareError> {
         let cluster = &self.cluster;
         let mut machine =
             self.drivers.machine(&cluster.replica.state(), node, &cluster.own.id, epoch)?;

@@ -150,7 +150,7 @@ pub(crate) async fn run(readings: Arc<Readings>) {
 }
 
 async fn read(readings: Arc<Readings>, node: Node) {
-    let bmc = readings.gate.bmc(node.id, Epoch(node.epoch()));
+    let bmc = readings.gate.connect(node.id, Epoch(node.epoch())).await;
     let limit = bmc.as_ref().map_or(Duration::ZERO, |bmc| bmc.request_timeout() * READ_REQUESTS);
     let limit = limit.max(READ_TIMEOUT);
     let report = readings.rejected_logins.guard(&node, async { bmc?.health().await });

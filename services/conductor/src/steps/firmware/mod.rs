@@ -7,6 +7,7 @@
 //! working, and boots the agent if one is expected.
 
 mod activation;
+mod bmc_settings;
 mod flash;
 mod settings;
 mod target;
@@ -27,7 +28,7 @@ use super::common::context::{Context, bmc, node_of};
 use super::common::job::{Failure, Job};
 use super::common::{checkpoint, deadline, machine, read_back};
 use super::disk::volumes;
-use super::plugin;
+use super::{password, plugin};
 use crate::bmc::firmware_sync::{self, ReadError, from_hardware};
 use crate::bmc::gate::Bmc;
 
@@ -85,10 +86,17 @@ pub(super) async fn run(
     step: &RequestedStep,
     resume: bool,
 ) -> Result<StepResult, Failure> {
-    let bmc = bmc(context, job)?;
     let Neighbours { earlier, later, is_update_later, later_images } =
         Neighbours::of(context, job)?;
-    match parsed(context, job, step)? {
+    let step = parsed(context, job, step)?;
+    let bmc = match step {
+        // It settles its own doubt, during which the gate refuses other requests.
+        FirmwareStep::RotatePassword => {
+            return Box::pin(password::rotate(context, job)).await.map(|()| StepResult::Done);
+        }
+        _ => bmc(context, job)?,
+    };
+    match step {
         step @ (FirmwareStep::ApplyBiosConfiguration(_) | FirmwareStep::SetSecureBoot(_)) => {
             let own = Settings::of(step);
             if is_update_later {
@@ -107,6 +115,10 @@ pub(super) async fn run(
             if !is_update_later {
                 Box::pin(settings::apply(context, job, &bmc, &earlier, &later)).await?;
             }
+        }
+        FirmwareStep::RotatePassword => return Ok(StepResult::Done),
+        FirmwareStep::ApplyBmcSettings(wanted) => {
+            return Box::pin(bmc_settings::apply(context, job, &bmc, wanted)).await;
         }
         FirmwareStep::ResetBios => Box::pin(settings::reset_bios(context, job, &bmc)).await?,
         FirmwareStep::ApplyRaid(apply) => return volumes::apply(context, job, &apply).await,

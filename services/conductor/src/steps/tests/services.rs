@@ -99,6 +99,14 @@ impl Drivers for Link {
     ) -> Result<Box<dyn Bmc>, HardwareError> {
         Ok(Box::new(self.clone()))
     }
+
+    fn with_password(&self, _: &Node, _: &str) -> Result<Box<dyn Bmc>, HardwareError> {
+        unreachable!("no password is tried without keys")
+    }
+
+    fn keys(&self) -> Option<&bessemer_secrets::KeyRing> {
+        None
+    }
 }
 
 struct WatchedSessions(Link, Sessions);

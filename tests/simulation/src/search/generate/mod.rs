@@ -120,6 +120,8 @@ generators! {
     GrowGroup: 8 => allocations::grow;
     ReplaceAllocation: 10 => allocations::replace;
     SetAlert: 8 => allocations::set_alert;
+    RevealPassword: 1 => nodes::reveal_password;
+    RecoverPassword: 1 => nodes::recover_password;
     RenewAllocations: 6 => allocations::renew;
     DeleteAllocations: 4 => allocations::delete;
     ExpireAllocations: 12 => allocations::expire;

@@ -178,6 +178,23 @@ pub(super) fn reset_observed(run: &mut Run) {
     }
 }
 
+pub(super) fn reveal_password(run: &mut Run) {
+    run.request(CommandBody::RevealPassword { node: run.node_id() });
+}
+
+pub(super) fn recover_password(run: &mut Run) {
+    let Some(node) = run.node() else { return };
+    let derivation = run.state.login(node.id).next_derivation(&node.spec);
+    let (node, driver) = (node.id, node.spec.driver.clone());
+    // Only a node with a Redfish login has a password to recover.
+    let key = FieldChange::DriverInfoKey("redfish_username".to_owned(), Some("root".into()));
+    let changes = vec![FieldChange::Driver("redfish".to_owned()), key];
+    run.request(CommandBody::UpdateNode { node, expected_version: None, changes });
+    run.request(CommandBody::RecoverPassword { node, derivation, force: false });
+    let changes = vec![FieldChange::Driver(driver)];
+    run.request(CommandBody::UpdateNode { node, expected_version: None, changes });
+}
+
 pub(super) fn set_maintenance(run: &mut Run) {
     let reason = run.chance(12).then(|| "repair".to_owned());
     run.order(CommandBody::SetMaintenance { node: run.node_id(), expected_version: None, reason });

@@ -1,5 +1,7 @@
 //! `node import`: enrols the machines of a file, after checking all of them.
 
+mod scan;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -11,6 +13,7 @@ use bessemer_proto::v1::{
 use futures::{StreamExt, stream};
 
 use crate::arguments::to_proto;
+use crate::commands::node::enroll::addresses::Addresses;
 use crate::commands::node::enroll::{AT_ONCE, confirm, finish, read_certificate, report_existing};
 use crate::failure::Failure;
 use crate::files::input;
@@ -21,6 +24,7 @@ use crate::session::Session;
 
 /// `node import`.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("pins").args(["manage", "scan"]).multiple(true))]
 pub(crate) struct Import {
     /// Inventory file; its format is detected from its content
     file: PathBuf,
@@ -44,8 +48,19 @@ pub(crate) struct Import {
     /// `manageable`. Erases nothing
     #[arg(long)]
     manage: bool,
+    /// Find the Redfish BMCs of a table with serial numbers or BMC MAC addresses in this range, such as
+    /// 10.0.7.0/24; repeatable. A password goes only to the BMC of its row. Implies --manage
+    #[arg(long, value_name = "RANGE")]
+    scan: Vec<Addresses>,
+    /// Lease file of dnsmasq, ISC dhcpd or Kea, for BMCs that show nothing without a login; repeatable,
+    /// the oldest first
+    #[arg(long, value_name = "FILE", requires = "scan")]
+    leases: Vec<PathBuf>,
+    /// Conductor group that reaches the range, and gets the nodes
+    #[arg(long, value_name = "GROUP", requires = "scan")]
+    conductor_group: Option<String>,
     /// Pin the certificates without asking
-    #[arg(short, long, requires = "manage")]
+    #[arg(short, long, requires = "pins")]
     yes: bool,
     /// Check the file, list its machines, and change nothing
     #[arg(long)]
@@ -66,9 +81,20 @@ impl Import {
             password,
             columns: self.column,
             extra_columns: self.extra_column,
+            scans: !self.scan.is_empty(),
         };
         let file = inventory::read(&bytes, &options).map_err(|reason| refuse(&reason))?;
         file.mapping.iter().for_each(|line| eprintln!("{}", escaped(line)));
+        if options.scans {
+            let scan = scan::Scan {
+                ranges: &self.scan,
+                lease_files: &self.leases,
+                conductor_group: self.conductor_group.as_deref().unwrap_or_default(),
+                is_confirmed: self.yes,
+                is_dry_run: self.dry_run,
+            };
+            return Box::pin(scan.run(session, file, &options)).await;
+        }
         let count = file.entries.len();
         let machines = file
             .entries
