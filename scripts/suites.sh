@@ -134,6 +134,7 @@ suite raid part programs "virtual machine: software RAID and erasure" "tests/e2e
 suite ephemeral part programs "virtual machine: a system in memory" "tests/e2e-vm/run ephemeral"
 suite bootc part programs "virtual machine: a bootable container" "tests/e2e-vm/run bootc"
 suite old-raid part programs "virtual machine: a tenant's software RAID" "tests/used-servers/run foreign-arrays"
+suite console-log part programs "virtual machine: a tenant's console log, by IPMI" "tests/used-servers/run console-log"
 suite windows part programs "virtual machines: the partition layouts of Windows" "tests/e2e-vm/run windows"
 suite parts part programs "virtual machine: a lost network card" "tests/e2e-vm/run parts"
 suite site part programs "hosts with systemd: growth, loss, upgrade and restore of a site" tests/site/run

@@ -145,14 +145,19 @@ def serve_volume(server: Server, volume: Disk) -> None:
     configure("target", "bind", "--initiator-address=ALL")
 
 
-def start_ipmi(server: Server) -> dict[str, object]:
-    """Starts a BMC that controls the power, and ignores the boot device. Returns its `driver_info`."""
+def start_ipmi(server: Server, serial_port: int | None = None) -> dict[str, object]:
+    """Starts a BMC that controls the power, and ignores the boot device. Returns its `driver_info`.
+
+    For Serial-over-LAN, it connects to the TCP port `serial_port` on loopback.
+    """
     lab = server.lab
     for name, text in ("chassis", CHASSIS), ("power", "0"), ("boot", "default"), ("commands", ""):
         lab.write(name, text)
     (lab.dir / "chassis").chmod(0o700)
     channel = "startlan 1\naddr 127.0.0.1 623\npriv_limit admin\nallowed_auths_admin md5\n"
     channel += f"guid {uuid.uuid4().hex}\nendlan\n"
+    if serial_port:
+        channel += f'sol "tcp:127.0.0.1:{serial_port}" 115200\n'
     user = 'user 2 true "admin" "test" admin 10 md5'
     lab.write("lan.conf", f'name "vm"\nset_working_mc 0x20\n{channel}chassis_control "./chassis"\n{user}\n')
     lab.write("bmc.conf", "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02\nmc_enable 0x20\n")

@@ -4,6 +4,7 @@ import sys
 
 import booting
 import cleaning
+import consoles
 import rebuilding
 from server import Ramdisk, Server
 from testbed.vm import suite
@@ -18,6 +19,7 @@ SCENARIOS = [
     booting.boot_order,
     booting.full_nvram,
     booting.ipmi_and_iscsi,
+    consoles.console_log,
 ]
 
 if __name__ == "__main__":
