@@ -14,7 +14,7 @@ const ROTATE: &str = r#"[{"step":"management.rotate_password"}]"#;
 const PROTOCOLS: &str = "/redfish/v1/Managers/1/NetworkProtocol";
 
 /// More than the requests of a rotation.
-const POINTS: usize = 16;
+const POINTS: usize = 28;
 
 struct Rack {
     cluster: Cluster,
@@ -88,8 +88,8 @@ impl Rack {
 
     /// Checks that the node's password is the BMC's, and that the conductor can log in with it.
     async fn assert_login(&self, node: usize, bmc: usize) {
-        self.succeeds(&format!("node power off sn{node} --wait")).await;
-        let shown = self.succeeds(&format!("node password sn{node}")).await;
+        self.succeeds(&format!("node power off node-sn{node} --wait")).await;
+        let shown = self.succeeds(&format!("node password node-sn{node}")).await;
         let service = self.bmcs()[bmc].service();
         assert_eq!(
             (shown.trim(), service.account.is_locked()),
@@ -118,7 +118,7 @@ async fn no_lost_request_and_no_kill_loses_the_password_or_locks_the_account() {
             let (after, is_carried_out) = (Some(number / 2), number % 2 == 1);
             bmc.service().trap = Some(Trap { after, is_carried_out, opened: opened.clone() });
         }
-        let names = Vec::from_iter((0..POINTS * 2).map(|number| format!("sn{number}")));
+        let names = Vec::from_iter((0..POINTS * 2).map(|number| format!("node-sn{number}")));
         rack.succeeds(&format!("node clean {} --plugin-steps {ROTATE}", names.join(" "))).await;
         let is_caught = |bmc: &RedfishBmc| bmc.service().trap.as_ref().unwrap().after.is_none();
         for (name, bmc) in names.iter().zip(rack.bmcs()) {
@@ -128,10 +128,8 @@ async fn no_lost_request_and_no_kill_loses_the_password_or_locks_the_account() {
             };
             wait_for("a caught request or the end", LIMIT, rests).await.unwrap();
         }
-        assert!(
-            !is_caught(&rack.bmcs()[POINTS * 2 - 1]),
-            "a rotation has more requests than traps"
-        );
+        let last = &rack.bmcs()[POINTS * 2 - 1];
+        assert!(!is_caught(last), "more requests than traps: {:?}", last.service().requests);
         let leader = rack.cluster.leader().await.unwrap();
         let mut victim = match victim {
             "conductor" => Some(&mut rack.cluster.conductors[0]),
@@ -161,10 +159,10 @@ async fn no_lost_request_and_no_kill_loses_the_password_or_locks_the_account() {
 async fn restored_site_finds_later_passwords_without_a_third_failure() {
     let mut rack = Rack::start(1, 3).await;
     rack.enroll().await;
-    rack.rotate("sn1").await;
+    rack.rotate("node-sn1").await;
     let backup = rack.cluster.home().join("site.backup").display().to_string();
     rack.succeeds(&format!("cluster backup {backup}")).await;
-    for node in ["sn1", "sn2", "sn2", "sn2"] {
+    for node in ["node-sn1", "node-sn2", "node-sn2", "node-sn2"] {
         rack.rotate(node).await;
     }
     let events = rack.cluster.events("").await.unwrap();
@@ -190,13 +188,13 @@ async fn restored_site_finds_later_passwords_without_a_third_failure() {
     rack.assert_login(0, 0).await;
     rack.assert_login(1, 1).await;
     for _ in 0..3 {
-        rack.fails("node power off sn2 --wait", "--recover").await;
+        rack.fails("node power off node-sn2 --wait", "--recover").await;
     }
     assert_eq!(rack.bmcs()[2].service().account.failures, 2);
-    rack.fails("node password sn2 --recover 2", "could lock").await;
-    rack.succeeds("node password sn2 --recover 3 --force").await;
+    rack.fails("node password node-sn2 --recover 2", "could lock").await;
+    rack.succeeds("node password node-sn2 --recover 3 --force").await;
     rack.assert_login(2, 2).await;
-    rack.rotate("sn2").await;
+    rack.rotate("node-sn2").await;
     rack.assert_login(2, 2).await;
 }
 
@@ -207,7 +205,7 @@ async fn refused_password_leaves_the_old_one_and_quotes_the_rule() {
     rack.bmcs()[0].service().account.required_character = Some('!');
     let error = rack
         .fails(
-            &format!("node clean sn0 --plugin-steps {ROTATE} --wait"),
+            &format!("node clean node-sn0 --plugin-steps {ROTATE} --wait"),
             "A password must contain `!`.",
         )
         .await;
@@ -235,7 +233,10 @@ async fn vendors_table_enrolls_a_new_rack_and_sends_each_password_only_to_its_bm
     );
     for _ in 0..2 {
         rack.fails(&import, "row 5 (sn3)").await;
-        assert_eq!(rack.succeeds("node list --state manageable -o name").await, "sn0\nsn1\nsn2\n");
+        assert_eq!(
+            rack.succeeds("node list --state manageable -o name").await,
+            "node-sn0\nnode-sn1\nnode-sn2\n"
+        );
         assert_eq!(rack.changes(), [1, 1, 0, 0]);
         assert!(rack.bmcs().iter().all(|bmc| bmc.service().account.rejected.is_empty()));
     }
@@ -244,21 +245,21 @@ async fn vendors_table_enrolls_a_new_rack_and_sends_each_password_only_to_its_bm
     let address = &rack.bmcs()[0].address;
     let old_table = rack.file(
         "old.csv",
-        &format!("name,bmc_address,username,password\nsn0,{address},admin,factory-0\n"),
+        &format!("name,bmc_address,username,password\nnode-sn0,{address},admin,factory-0\n"),
     );
     rack.succeeds(&format!("node import {old_table}")).await;
     let info = json!({"redfish_address": format!("{address}/"), "redfish_username": "admin", "redfish_password": "factory-0"});
-    let manifest = json!({"apiVersion": "bessemer/v1", "kind": "Node", "metadata": {"name": "sn0"},
+    let manifest = json!({"apiVersion": "bessemer/v1", "kind": "Node", "metadata": {"name": "node-sn0"},
         "spec": {"driver": "redfish", "driver_info": info, "retired": true}});
     rack.succeeds(&format!("apply -f {} --yes", rack.file("sn0.json", &manifest.to_string())))
         .await;
-    rack.fails("node delete sn0", "bessemer node password sn0").await;
+    rack.fails("node delete node-sn0", "bessemer node password node-sn0").await;
     for number in 0..3 {
         rack.assert_login(number, number).await;
     }
-    let events = rack.cluster.events("sn0").await.unwrap();
+    let events = rack.cluster.events("node-sn0").await.unwrap();
     assert_eq!(events.iter().filter(|event| event.r#type == "node.password_revealed").count(), 1);
-    rack.succeeds("node delete sn0").await;
+    rack.succeeds("node delete node-sn0").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -268,8 +269,8 @@ async fn bmcs_that_exchange_their_addresses_keep_their_nodes() {
     become_machine(&rack.bmcs()[0], 1);
     become_machine(&rack.bmcs()[1], 0);
     rack.enroll().await;
-    assert_eq!(rack.succeeds("node list -o name").await, "sn0\nsn1\n");
-    rack.succeeds("node power on sn0 --wait").await;
+    assert_eq!(rack.succeeds("node list -o name").await, "node-sn0\nnode-sn1\n");
+    rack.succeeds("node power on node-sn0 --wait").await;
     assert_eq!([0, 1].map(|bmc| rack.bmcs()[bmc].shows(SYSTEM, "/PowerState")), ["Off", "On"]);
 }
 
@@ -282,21 +283,27 @@ async fn rollout_changes_settings_and_passwords_without_a_restart_and_ends_the_d
         bmc.bend(PROTOCOLS, "/IPMI", json!({"ProtocolEnabled": true}));
     }
     rack.enroll().await;
-    rack.succeeds("node power on sn0 --wait").await;
-    rack.succeeds("node adopt sn0 --wait").await;
+    rack.succeeds("node power on node-sn0 --wait").await;
+    rack.succeeds("node adopt node-sn0 --deploy-interface noop --wait").await;
     let settings = json!({"step": "management.apply_settings", "args": {"ntp_servers": ["ntp.example"], "ipmi_enabled": false}});
     let steps = json!([settings, {"step": "management.rotate_password"}]);
     rack.succeeds(&format!("runbook create CUSTOM_BMC --steps {steps}")).await;
-    rack.succeeds("node set sn0 sn1 --trait CUSTOM_BMC").await;
+    rack.succeeds("node set node-sn0 node-sn1 --trait CUSTOM_BMC").await;
     rack.succeeds("cluster settings firmware.baselines=CUSTOM_BMC").await;
-    assert_eq!(rack.succeeds("node list --select drift=different -o name").await, "sn0\nsn1\n");
+    assert_eq!(
+        rack.succeeds("node list --select drift=different -o name").await,
+        "node-sn0\nnode-sn1\n"
+    );
     let mut switched = rack.simulator.switched();
     for round in 1..=2 {
-        rack.succeeds("rollout apply sn0 sn1 --runbook CUSTOM_BMC --wait").await;
+        rack.succeeds("rollout apply node-sn0 node-sn1 --runbook CUSTOM_BMC --wait").await;
         assert_eq!(rack.changes(), [round; 2]);
     }
     assert!(switched.try_recv().is_err());
-    assert_eq!(rack.succeeds("node list --select drift=equal -o name").await, "sn0\nsn1\n");
+    assert_eq!(
+        rack.succeeds("node list --select drift=equal -o name").await,
+        "node-sn0\nnode-sn1\n"
+    );
     let shown = |pointer| rack.bmcs()[0].shows(PROTOCOLS, pointer);
     assert_eq!(
         [shown("/NTP/NTPServers"), shown("/IPMI/ProtocolEnabled")],

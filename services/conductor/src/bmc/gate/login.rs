@@ -103,7 +103,8 @@ impl Gate {
             if doubt.is_rejected || waits {
                 return Err(held_back(&doubt));
             }
-            let is_likely_stored = knowledge == Knowledge::Refused
+            let is_likely_stored = (knowledge == Knowledge::Refused
+                || (knowledge == Knowledge::WillRepeat && doubt.is_unchanged))
                 && rejected.is_empty()
                 && doubt.allows(Candidate::Stored, now);
             let next = if is_likely_stored { Some(Candidate::Stored) } else { doubt.next(now) };
