@@ -223,12 +223,12 @@ pub(crate) struct Wait {
     pub timeout: Option<Duration>,
     /// Set by the verbs that have [`DigestWait`].
     #[arg(skip)]
-    pub skips_digest: bool,
+    pub awaits_digest: bool,
 }
 
 impl Wait {
     pub(crate) const fn limits(&self) -> WaitLimits {
-        WaitLimits { timeout: self.timeout, skips_digest: self.skips_digest }
+        WaitLimits { timeout: self.timeout, awaits_digest: self.awaits_digest }
     }
 }
 
@@ -236,16 +236,19 @@ impl Wait {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct WaitLimits {
     pub timeout: Option<Duration>,
-    /// Whether a wait for a deployment ends without the image's raw digest.
-    pub skips_digest: bool,
+    /// Whether a wait for a deployment lasts until the image has its raw digest.
+    pub awaits_digest: bool,
 }
 
 /// The end of a wait for a deployment.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct DigestWait {
-    /// End the wait at `active`, even if the raw digest of a new image is not recorded yet
+    /// After `active`, also wait until the raw digest of a new image is recorded
     #[arg(long, help_heading = "Waiting")]
-    pub no_wait_for_digest: bool,
+    pub wait_for_digest: bool,
+    /// End the wait at `active`, which is the default
+    #[arg(long, help_heading = "Waiting", overrides_with = "wait_for_digest")]
+    no_wait_for_digest: bool,
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ GROUPS = {
     "Partitions": ("node stage", "node validate"),
     "Deployment": ("node validate", "node deploy"),
     "First boot": ("node deploy", "rollout plan"),
-    "`--no-wait-for-digest`": ("node deploy", "apply"),
+    "Raw digest": ("node deploy", "apply"),
     "`--reset`": ("node rebuild", "rollout plan"),
     "Image preparation": ("image prepare", "image prefetch"),
     "Rollout": ("rollout plan", "rollout apply"),

@@ -7,6 +7,9 @@ use console::measure_text_width;
 /// Space between two columns.
 const GAP: usize = 2;
 
+/// A longer cell pushes the rest of its row aside, and does not widen the other rows.
+const WIDTH_MAX: usize = 500;
+
 /// Headings and rows of the same number of cells.
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -39,14 +42,14 @@ impl Table {
         let rows = || headings.into_iter().chain(&self.rows);
         for row in rows() {
             for (cell, width) in row.iter().zip(widths.iter_mut()) {
-                *width = measure_text_width(cell).max(*width);
+                *width = measure_text_width(cell).min(WIDTH_MAX).max(*width);
             }
         }
         let mut text = String::new();
         for row in rows() {
             let mut line = String::new();
             for (cell, width) in row.iter().zip(widths.iter()) {
-                let padding = width - measure_text_width(cell) + GAP;
+                let padding = width.saturating_sub(measure_text_width(cell)) + GAP;
                 write!(line, "{cell}{:padding$}", "").expect("writing to a String cannot fail");
             }
             text.push_str(line.trim_end());

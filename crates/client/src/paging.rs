@@ -34,11 +34,31 @@ impl Client {
     /// [`Error`] if a page was refused, if no member responded in time, or if the member is too old
     /// for the filter's selector.
     pub async fn all_nodes(&self, filter: &NodeFilter) -> Result<Vec<Node>, Error> {
+        self.node_pages(filter, false).await
+    }
+
+    /// [`Self::all_nodes`] without their config drives, which can be most of their size.
+    ///
+    /// # Errors
+    /// As for [`Self::all_nodes`].
+    pub async fn all_nodes_without_config_drives(
+        &self,
+        filter: &NodeFilter,
+    ) -> Result<Vec<Node>, Error> {
+        self.node_pages(filter, true).await
+    }
+
+    async fn node_pages(
+        &self,
+        filter: &NodeFilter,
+        without_config_drives: bool,
+    ) -> Result<Vec<Node>, Error> {
         pages(|page_token| async move {
             let request = ListNodesRequest {
                 page_size: PAGE_SIZE,
                 page_token,
                 filter: Some(filter.clone()),
+                without_config_drives,
                 ..Default::default()
             };
             let page = self.list_nodes(request).await?;

@@ -20,6 +20,7 @@ use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use bessemer_proto::v1::NodeOrder;
+use futures::{StreamExt, stream};
 use serde::Serialize;
 
 use self::binding::Occupant;
@@ -73,6 +74,9 @@ pub(crate) struct Apply {
     digest: DigestWait,
 }
 
+/// The machines that are compared with their nodes at a time.
+const LOOKS_AT_ONCE: usize = 64;
+
 /// The plan for one node or claim.
 #[derive(Debug, Default, Serialize)]
 struct Planned {
@@ -106,6 +110,9 @@ struct Planned {
     /// Whether the machine runs a system that is not adopted, and is therefore not cleaned.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_unadopted: bool,
+    /// Whether the node records the manifest that it has come from.
+    #[serde(skip)]
+    has_origin: bool,
     /// The occupant for which the plan was made. `None` if the node is not known yet.
     #[serde(skip)]
     occupant: Option<Occupant>,
@@ -150,14 +157,16 @@ impl Apply {
         let applied = Reconciler {
             session,
             timeout: self.timeout,
-            skips_digest: self.digest.no_wait_for_digest,
+            awaits_digest: self.digest.wait_for_digest,
             reinstalls: self.reinstall,
             uncompared: Once::new(),
         };
         let mut plan = Vec::new();
         let mut orders = Vec::new();
-        for machine in &wanted.machines {
-            let (steps, planned) = applied.plan(&machine.name, machine).await?;
+        let looks = stream::iter(&wanted.machines).map(|machine| Box::pin(applied.look(machine)));
+        let mut looks = looks.buffered(LOOKS_AT_ONCE).zip(stream::iter(&wanted.machines));
+        while let Some((look, machine)) = looks.next().await {
+            let (steps, planned) = Reconciler::plan_from(&machine.name, machine, look?);
             orders.extend(work::first_order(machine, &steps).map(|order| (plan.len(), order)));
             plan.push(planned);
         }
@@ -209,7 +218,7 @@ impl Apply {
         }
         // Machine-readable output lists the nodes even if nothing changes.
         if count == 0 && session.format.is_prose() {
-            applied.record_origins(&wanted).await?;
+            applied.record_origins(&wanted, &plan).await?;
             return check_deployed(&wanted.machines, &plan);
         }
         let began = Instant::now();

@@ -27,7 +27,7 @@ const PORTS_MAX: u32 = 1000;
 pub(super) struct Reconciler<'a> {
     pub(super) session: &'a Session,
     pub(super) timeout: Option<Duration>,
-    pub(super) skips_digest: bool,
+    pub(super) awaits_digest: bool,
     pub(super) reinstalls: bool,
     /// Guards the note that secrets cannot be compared.
     pub(super) uncompared: Once,
@@ -56,11 +56,21 @@ impl Reconciler<'_> {
         name: &str,
         machine: &Machine,
     ) -> Result<(Vec<Step>, Planned), Failure> {
-        let NodeDiff { node, steps, findings } = self.look(machine).await?;
+        Ok(Self::plan_from(name, machine, self.look(machine).await?))
+    }
+
+    /// [`Self::plan`] after a look. It prints notes, so the machines take turns.
+    pub(super) fn plan_from(
+        name: &str,
+        machine: &Machine,
+        NodeDiff { node, steps, findings }: NodeDiff,
+    ) -> (Vec<Step>, Planned) {
         let Findings { verdict, firmware, .. } = findings;
         let mut planned = Planned::new(name, machine, &steps);
         planned.occupant = node.as_ref().map(Occupant::of);
         let node = node.unwrap_or_default();
+        planned.has_origin =
+            origin_in(node.spec.as_ref().and_then(|it| it.extra.as_ref())).is_some();
         let state = node.status.as_ref().map_or("", |it| &it.provision_state);
         planned.is_unadopted = machine.usage == Usage::Free
             && machine.deployment.is_none()
@@ -71,7 +81,7 @@ impl Reconciler<'_> {
         if let Some(reason) = &planned.off_offer {
             let verb = if machine.deployment.is_some() { "deployed" } else { "offered" };
             eprintln!("{}", escaped(&format!("warning: {name} is not {verb}: {reason}")));
-            return Ok((steps, planned));
+            return (steps, planned);
         }
         if raid::pending(machine, &node).is_some() && !planned.builds_raid {
             let note = format!("note: {name} gets its spec.raid only once it has no system");
@@ -127,7 +137,7 @@ impl Reconciler<'_> {
             );
             eprintln!("{}", escaped(&note));
         }
-        Ok((steps, planned))
+        (steps, planned)
     }
 
     /// Warns if the cluster would refuse the deployment among `steps`.

@@ -106,7 +106,7 @@ impl Reconciler<'_> {
             {
                 warnings.extend(node.status.iter().flat_map(|it| it.order_warnings.clone()));
             }
-            let limits = WaitLimits { timeout: self.timeout, skips_digest: self.skips_digest };
+            let limits = WaitLimits { timeout: self.timeout, awaits_digest: self.awaits_digest };
             let ended = follow(self.session, node, &goal, limits, poll_interval(count), show);
             let ended = ended.await.map_err(|failure| with_warning_hints(failure, &warnings));
             let recorded = Box::pin(self.record_work(machine, &step, ended.as_ref().ok())).await;
@@ -140,8 +140,15 @@ impl Reconciler<'_> {
     }
 
     /// Records the origin of manifest objects that need no other change.
-    pub(super) async fn record_origins(&self, wanted: &Wanted) -> Result<(), Failure> {
-        for machine in wanted.machines.iter().filter(|it| !it.origin.is_empty()) {
+    pub(super) async fn record_origins(
+        &self,
+        wanted: &Wanted,
+        plan: &[Planned],
+    ) -> Result<(), Failure> {
+        let machines = wanted.machines.iter().zip(plan);
+        for (machine, _) in
+            machines.filter(|(it, planned)| !it.origin.is_empty() && !planned.has_origin)
+        {
             let request = GetNodeRequest { node: machine.name.clone(), ..Default::default() };
             let node = self.session.client.get_node(request).await?;
             match self.record_origin(machine, &node).await {

@@ -75,7 +75,10 @@ impl Settings {
 
 /// A node's own key overrides the site's setting, so that alone does not tell.
 async fn note_controlled_nodes(session: &Session) {
-    let Ok(nodes) = session.client.all_nodes(&NodeFilter::default()).await else { return };
+    let Ok(nodes) = session.client.all_nodes_without_config_drives(&NodeFilter::default()).await
+    else {
+        return;
+    };
     let count = nodes.iter().flat_map(|it| &it.status).filter(|it| !it.observe_only).count();
     if count > 0 {
         eprintln!(

@@ -186,7 +186,7 @@ impl std::str::FromStr for RootDeviceHint {
 impl Deploy {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
         self.order.options = self.options;
-        self.order.verb.wait.skips_digest = self.digest.no_wait_for_digest;
+        self.order.verb.wait.awaits_digest = self.digest.wait_for_digest;
         let spec =
             Some(self.details.uploaded(session, self.image.as_deref(), &mut self.order).await?);
         let action = if self.provide { Action::ProvideAndDeploy } else { Action::Deploy };
@@ -213,7 +213,7 @@ impl Adopt {
 impl Rebuild {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
         self.order.options = self.options;
-        self.order.verb.wait.skips_digest = self.digest.no_wait_for_digest;
+        self.order.verb.wait.awaits_digest = self.digest.wait_for_digest;
         let is_repeat = self.image.is_none() && self.details.is_bare();
         let spec = match is_repeat {
             true => None,

@@ -196,9 +196,9 @@ impl Change {
         let one = async |name: &str, show: Show<'_>| {
             let answered = {
                 let _permit = requests.acquire().await;
-                ask(self.asked(name.to_owned())).await
+                Box::pin(ask(self.asked(name.to_owned()))).await
             };
-            finish(answered?, show).await
+            Box::pin(finish(answered?, show)).await
         };
         let mut outcomes = together(nodes, one).await;
         for (name, _) in &mut outcomes {
@@ -222,7 +222,10 @@ pub(crate) fn poll_interval(count: usize) -> Duration {
     POLL_INTERVAL.max(POLL_INTERVAL_EACH.saturating_mul(count))
 }
 
-/// Runs `work` for all names concurrently, and shows their progress.
+/// The most nodes that are worked on or waited for at a time. Each takes some memory.
+const NODES_AT_ONCE: usize = 10_000;
+
+/// Runs `work` for the names concurrently, and shows their progress.
 pub(crate) async fn together(
     names: &[String],
     work: impl AsyncFn(&str, Show<'_>) -> Result<Node, Failure>,
@@ -233,7 +236,7 @@ pub(crate) async fn together(
         board.ended(name, outcome.is_ok());
         (name.clone(), outcome)
     };
-    let outcomes = stream::iter(names).map(&one).buffered(names.len().max(1)).collect();
+    let outcomes = stream::iter(names).map(&one).buffered(NODES_AT_ONCE).collect();
     board.drawn_until(outcomes).await
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn run(
     });
     let handed = session.client.hand_over_nodes(request).await?.nodes;
     let ids = handed.iter().map(|it| it.id.clone()).collect();
-    let mut nodes = SelectedNodes::Many(ids).read(session).await?;
+    let mut nodes = SelectedNodes::Many(ids).read(session).await.map_err(Failure::after_change)?;
     for (node, handed) in nodes.iter_mut().zip(handed) {
         print_warnings(node, handed.warnings.iter());
         node.status.get_or_insert_default().order_warnings = handed.warnings;

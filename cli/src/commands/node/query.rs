@@ -105,7 +105,11 @@ impl List {
         if self.watch {
             return Box::pin(super::watch::run(session, filter)).await;
         }
-        session.format.list(&session.client.all_nodes(&filter).await?, &NODES)
+        let nodes = match session.format.is_data() {
+            true => session.client.all_nodes(&filter).await?,
+            false => session.client.all_nodes_without_config_drives(&filter).await?,
+        };
+        session.format.list(&nodes, &NODES)
     }
 }
 

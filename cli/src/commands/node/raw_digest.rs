@@ -23,8 +23,7 @@ pub(super) async fn complete(client: &Client, mut node: Node, deadline: Option<I
     static EXPLANATION: Once = Once::new();
     EXPLANATION.call_once(|| {
         eprintln!(
-            "{} is `active`; waiting for the image cache to compute the raw digest of {}. \
-             With --no-wait-for-digest, deploy, rebuild and apply do not",
+            "{} is `active`; waiting for the image cache to compute the raw digest of {}",
             super::name::label(&node),
             bessemer_wire::quantity::bytes(image.raw_size_bytes)
         );

@@ -80,7 +80,7 @@ pub(crate) async fn follow(
     session: &Session,
     node: Node,
     goal: &Goal,
-    WaitLimits { timeout, skips_digest }: WaitLimits,
+    WaitLimits { timeout, awaits_digest }: WaitLimits,
     interval: Duration,
     show: impl FnMut(&Node),
 ) -> Result<Node, Failure> {
@@ -99,7 +99,7 @@ pub(crate) async fn follow(
         })?;
     let operation = node.status.as_ref().and_then(|status| status.operation.as_ref());
     let has_successor = operation.is_some_and(|it| it.has_successor);
-    if *goal == Goal::State("active") && !has_successor && !skips_digest {
+    if *goal == Goal::State("active") && !has_successor && awaits_digest {
         return Ok(Box::pin(raw_digest::complete(&session.client, node, deadline)).await);
     }
     Ok(node)

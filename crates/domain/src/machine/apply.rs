@@ -1,5 +1,7 @@
 //! Applies a command: decides it, seals its events, and adds the events that follow from them.
 
+use std::collections::BTreeMap;
+
 use crate::machine::{
     Accepted, Command, CommandBody, Event, Outcome, SealedEvent, State, Subject, decide,
 };
@@ -145,6 +147,8 @@ impl State {
         if self.rollouts.is_empty() {
             return;
         }
+        // For each rollout, the number of events after which it had no next move.
+        let mut waits_after = BTreeMap::new();
         let mut seen = 0;
         while let Some(event) = events.get(seen) {
             seen += 1;
@@ -154,9 +158,14 @@ impl State {
             }
             for id in concerned {
                 while let Some(rollout) = self.rollouts.get(&id) {
+                    let node = node.filter(|node| rollout.in_flight.contains(node));
+                    if node.is_none() && waits_after.get(&id) == Some(&events.len()) {
+                        break;
+                    }
                     let mut next = rollout::decide::follow(self, rollout, node);
                     network::decide::complete_plans(self, &mut next);
                     if next.is_empty() {
+                        waits_after.extend(node.is_none().then_some((id, events.len())));
                         break;
                     }
                     let actor = rollout.created_by.clone();

@@ -10,6 +10,7 @@ use crate::firmware::baseline::Baseline;
 use crate::identity::BmcTarget;
 use crate::model::Timestamp;
 use crate::model::ids::{AllocationId, NodeId, NodeName, RolloutId, TemplateId};
+use crate::network::rules::index::NetworkIndex;
 use crate::node::{Node, NodeSpec, ProvisionState};
 
 /// Derived from the rest of the state, and rebuilt when a state is loaded.
@@ -42,6 +43,9 @@ pub(crate) struct Indexes {
     /// The runbooks that name versions or settings, parsed.
     pub(crate) baselines: OrdMap<TemplateId, Arc<Baseline>>,
     pub(crate) rings: Arc<Rings>,
+    pub(crate) networks: NetworkIndex,
+    /// The owner and the lessee of each node.
+    pub(crate) nodes_by_project: OrdMap<String, OrdSet<NodeId>>,
 }
 
 impl Indexes {
@@ -73,6 +77,7 @@ impl Indexes {
         self.rename(node.id, None, node.name.as_ref());
         self.adopt(node.id, None, node.spec.parent_node);
         self.update_bmc(node.id, None, Some(&node.spec));
+        self.update_projects(node.id, None, Some(&node.spec));
         self.identify(node.id, None, node.system_uuid());
         self.recount(None, Some(node.provision.state));
         self.offer(node.id, node.offer_key());
@@ -82,6 +87,7 @@ impl Indexes {
         self.rename(node.id, node.name.as_ref(), None);
         self.adopt(node.id, node.spec.parent_node, None);
         self.update_bmc(node.id, Some(&node.spec), None);
+        self.update_projects(node.id, Some(&node.spec), None);
         self.identify(node.id, node.system_uuid(), None);
         self.recount(Some(node.provision.state), None);
         self.offer(node.id, None);
@@ -137,6 +143,29 @@ impl Indexes {
         }
         if let Some(new) = new.and_then(BmcTarget::of) {
             self.nodes_by_bmc.insert((new, id));
+        }
+    }
+
+    pub(crate) fn update_projects(
+        &mut self,
+        id: NodeId,
+        old: Option<&NodeSpec>,
+        new: Option<&NodeSpec>,
+    ) {
+        let [old, new] = [old, new].map(|spec| spec.map(|spec| [&spec.owner, &spec.lessee]));
+        if old == new {
+            return;
+        }
+        for project in old.into_iter().flatten() {
+            if let Some(nodes) = self.nodes_by_project.get_mut(project) {
+                nodes.remove(&id);
+                if nodes.is_empty() {
+                    self.nodes_by_project.remove(project);
+                }
+            }
+        }
+        for project in new.into_iter().flatten().filter(|project| !project.is_empty()) {
+            self.nodes_by_project.entry(project.clone()).or_default().insert(id);
         }
     }
 

@@ -99,6 +99,7 @@ impl Reader {
         }
         if self.level <= level_8::LAST && to > level_8::LAST {
             level_8::convert(&mut self.state);
+            crate::network::rules::index::renew_all(&mut self.state);
         }
         self.level = to;
     }

@@ -9,6 +9,7 @@ use crate::inspection::{Inventory, Neighbour};
 use crate::model::Invalid;
 use crate::model::json::JsonMap;
 use crate::network::port::{MacAddress, PortSpec};
+use crate::resource::Tag;
 
 /// The longest text that LLDP can carry.
 const TEXT_BYTES_MAX: usize = 255;
@@ -63,6 +64,30 @@ impl Link {
         name.to_ascii_lowercase()
     }
 
+    /// The tags under which a link is indexed.
+    pub(crate) fn tags(&self) -> impl Iterator<Item = Tag> + use<> {
+        // Named switches with the placeholder are different switches, so their id finds none of them.
+        let is_found_by_id = self.switch_info.is_empty() || !self.has_placeholder_id();
+        let by_id = self.tag(if is_found_by_id { "id" } else { "placeholder" }, &self.switch_id);
+        self.name_tag().into_iter().chain([by_id])
+    }
+
+    /// One of these is among the tags of every link for which [`Self::is_same_port`] holds.
+    pub(crate) fn tags_of_same_port(&self) -> impl Iterator<Item = Tag> + use<> {
+        let of_named =
+            self.switch_info.is_empty().then(|| self.tag("placeholder", &self.switch_id));
+        self.name_tag().into_iter().chain(of_named).chain([self.tag("id", &self.switch_id)])
+    }
+
+    fn name_tag(&self) -> Option<Tag> {
+        (!self.switch_info.is_empty()).then(|| self.tag("name", &self.switch_info))
+    }
+
+    fn tag(&self, kind: &str, switch: &str) -> Tag {
+        let (_, number) = split(&self.port_id);
+        Tag::of(&(kind, switch.to_ascii_lowercase(), number.to_ascii_lowercase()))
+    }
+
     fn has_placeholder_id(&self) -> bool {
         self.switch_id.chars().all(|it| it == '0' || it == ':')
     }
@@ -108,12 +133,14 @@ pub(crate) fn is_unmanaged(port: &PortSpec) -> bool {
     port.local_link_connection.get("network_type").is_some_and(|it| it == "unmanaged")
 }
 
+/// The letters of a port's name, and its number.
+fn split(name: &str) -> (&[u8], &[u8]) {
+    let (kind, number) = name.split_at(name.find(|it: char| it.is_ascii_digit()).unwrap_or(0));
+    (kind.trim_end().as_bytes(), number.as_bytes())
+}
+
 /// Switches abbreviate the letters before a port's number: `Gi1/0/1` is `GigabitEthernet1/0/1`.
-pub(crate) fn is_same_port_name(one: &str, other: &str) -> bool {
-    fn split(name: &str) -> (&[u8], &[u8]) {
-        let (kind, number) = name.split_at(name.find(|it: char| it.is_ascii_digit()).unwrap_or(0));
-        (kind.trim_end().as_bytes(), number.as_bytes())
-    }
+fn is_same_port_name(one: &str, other: &str) -> bool {
     let (kind, number) = split(one);
     let (other_kind, other_number) = split(other);
     let shared = kind.len().min(other_kind.len());
@@ -143,7 +170,26 @@ pub(crate) fn heard_link(inventory: &Inventory, address: MacAddress) -> Option<J
 
 #[cfg(test)]
 mod tests {
-    use super::is_same_port_name;
+    use super::{Link, is_same_port_name};
+
+    #[test]
+    fn every_link_to_the_same_port_is_found_by_its_tags() {
+        let mut links = Vec::new();
+        for switch_id in ["00:00:00:00:00:00", "02:00:00:00:00:01", "02:00:00:00:00:02"] {
+            for switch_info in ["", "leaf1", "LEAF1", "leaf2"] {
+                for port_id in ["Gi1/0/1", "GigabitEthernet1/0/1", "Gi1/0/2", "mgmt"] {
+                    let [switch_id, port_id, switch_info] =
+                        [switch_id, port_id, switch_info].map(str::to_owned);
+                    links.push(Link { switch_id, port_id, switch_info });
+                }
+            }
+        }
+        for (one, other) in links.iter().flat_map(|one| links.iter().map(move |other| (one, other)))
+        {
+            let is_found = one.tags_of_same_port().any(|tag| other.tags().any(|it| it == tag));
+            assert_eq!(is_found, one.is_same_port(other), "{one:?} {other:?}");
+        }
+    }
 
     #[test]
     fn port_names_match_by_abbreviation_and_never_by_a_part_of_the_number() {

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::attachment::{Attachment, Binding, Move, NetworkUser, Placement, Reset, Usage, Vif};
 pub use self::link::{Link, check_link_text};
-pub(crate) use self::link::{heard_link, is_same_port_name, is_unmanaged, neighbour_of};
+pub(crate) use self::link::{heard_link, is_unmanaged, neighbour_of};
 pub(crate) use self::switchport::parse_vlans;
 pub use self::switchport::{Mode, SWITCHPORT, Switchport};
 

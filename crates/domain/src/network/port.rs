@@ -10,7 +10,9 @@ use serde_json::Value;
 use crate::model::Invalid;
 use crate::model::ids::{NodeId, NodeName, PortId, PortgroupId};
 use crate::model::json::{JsonMap, set_key};
+use crate::network::Link;
 use crate::network::check_link_text;
+use crate::resource::Tag;
 use crate::resource::{Resource, Spec};
 
 /// An Ethernet address; shown in lower case with colons.
@@ -188,6 +190,10 @@ impl Spec for PortSpec {
 
     fn node(&self) -> Option<NodeId> {
         Some(self.node)
+    }
+
+    fn tags(&self) -> impl Iterator<Item = Tag> {
+        Link::of(self).into_iter().flat_map(|link| link.tags())
     }
 }
 

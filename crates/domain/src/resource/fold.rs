@@ -7,7 +7,7 @@ use uuid::Uuid;
 use crate::machine::EventRecord;
 use crate::model::ids::NodeId;
 use crate::model::{Cause, ErrorKind, Invalid, RequestError};
-use crate::resource::{Edit, Resource, Spec};
+use crate::resource::{Edit, Resource, Spec, Tag};
 
 /// All resources of one kind.
 #[derive(Debug, Clone)]
@@ -17,6 +17,7 @@ pub struct Resources<S: Spec> {
     pub(crate) deleted: OrdMap<S::Id, u64>,
     by_key: OrdMap<S::Key, S::Id>,
     by_node: OrdSet<(NodeId, S::Id)>,
+    by_tag: OrdSet<(Tag, S::Id)>,
 }
 
 /// The stored form, without the indexes.
@@ -56,7 +57,8 @@ impl<S: Spec> Resources<S> {
         let keys = known.values().flat_map(|it| it.spec.keys().map(move |key| (key, it.id)));
         let by_key = keys.collect();
         let by_node = known.values().filter_map(|it| Some((it.spec.node()?, it.id))).collect();
-        Self { known, deleted, by_key, by_node }
+        let by_tag = known.values().flat_map(|it| it.spec.tags().map(|tag| (tag, it.id))).collect();
+        Self { known, deleted, by_key, by_node, by_tag }
     }
 
     /// A resource by id.
@@ -88,6 +90,22 @@ impl<S: Spec> Resources<S> {
         let first = (node, S::Id::from(Uuid::nil()));
         let last = (node, S::Id::from(Uuid::max()));
         self.by_node.range(first..=last).filter_map(|(_, id)| self.get(*id))
+    }
+
+    /// [`Self::after`], of one node or of all.
+    pub fn listed(
+        &self,
+        node: Option<NodeId>,
+        after: Option<S::Id>,
+    ) -> impl Iterator<Item = &Resource<S>> {
+        let of_node =
+            node.into_iter().flat_map(|node| self.of(node)).filter(move |it| Some(it.id) > after);
+        of_node.chain(node.is_none().then(|| self.after(after)).into_iter().flatten())
+    }
+
+    pub(crate) fn tagged(&self, tag: Tag) -> impl Iterator<Item = &Resource<S>> {
+        let all = (tag, S::Id::from(Uuid::nil()))..=(tag, S::Id::from(Uuid::max()));
+        self.by_tag.range(all).filter_map(|(_, id)| self.get(*id))
     }
 
     /// A resource's event count, even if it was deleted; 0 if it never existed.
@@ -134,6 +152,9 @@ impl<S: Spec> Resources<S> {
         if let Some(node) = removed.spec.node() {
             self.by_node.remove(&(node, id));
         }
+        for tag in removed.spec.tags() {
+            self.by_tag.remove(&(tag, id));
+        }
         Some(removed)
     }
 
@@ -144,6 +165,7 @@ impl<S: Spec> Resources<S> {
         if let Some(node) = resource.spec.node() {
             self.by_node.insert((node, resource.id));
         }
+        self.by_tag.extend(resource.spec.tags().map(|tag| (tag, resource.id)));
         self.known.insert(resource.id, resource);
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod fold;
 pub mod volume;
 
 use std::fmt::Display;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -38,6 +39,21 @@ pub trait Spec: Clone + PartialEq {
     /// The node that the resource belongs to and is deleted with.
     fn node(&self) -> Option<NodeId> {
         None
+    }
+
+    /// The values by which it is found, and which other resources may have too.
+    fn tags(&self) -> impl Iterator<Item = Tag> {
+        std::iter::empty()
+    }
+}
+
+/// The hash of a value in an index. It is never stored, and a match must be compared with the value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Tag(u64);
+
+impl Tag {
+    pub(crate) fn of(value: &(impl Hash + ?Sized)) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(value))
     }
 }
 

@@ -96,7 +96,9 @@ fn fold_progress(rollout: &mut Rollout, event: &Event, at: Timestamp) {
     if let Event::RolloutNodeSkipped { node, reason } = event {
         rollout.begun -= usize::from(rollout.in_flight.remove(node).is_some());
         let plan = Arc::make_mut(&mut rollout.plan);
-        plan.nodes.retain(|other| other != node);
+        if let Some(place) = plan.nodes.iter().position(|other| other == node) {
+            plan.nodes.remove(place);
+        }
         plan.skipped.push(NotDeployed { node: *node, reason: reason.clone() });
     }
     if let Event::RolloutStateChanged { standing } = event {

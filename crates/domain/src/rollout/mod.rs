@@ -265,9 +265,4 @@ impl Rollout {
         let reasons = self.plan.skipped.iter().map(|skipped| &skipped.reason);
         reasons.filter(|reason| *reason != NO_DRIFT && !reason.starts_with(ON_REQUEST)).count()
     }
-
-    /// Whether the rollout has yet to start this node.
-    pub(crate) fn is_pending(&self, node: NodeId) -> bool {
-        !self.standing.is_final() && self.plan.nodes[self.begun..].contains(&node)
-    }
 }

@@ -140,7 +140,7 @@ pub struct Turn<'a> {
 /// The node's turn, if one is running or to come.
 #[must_use]
 pub fn turn_of(state: &State, node: NodeId) -> Option<Turn<'_>> {
-    let Some(rollout) = state.indexes.pending.get(&node).and_then(|id| state.rollout(*id)) else {
+    let Some(rollout) = state.pending_rollout(node) else {
         let rollout = state.rollouts().find(|rollout| rollout.in_flight.contains(&node))?;
         return Some(Turn { rollout, state: "running", release_by: None });
     };

@@ -12,6 +12,9 @@ use crate::disk::erasure::Level;
 use crate::model::Invalid;
 use crate::node::HardwareType;
 
+/// The longest value. Every process holds all settings, and each listing has them.
+const VALUE_BYTES_MAX: usize = 256 << 10;
+
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
     Boolean,
@@ -47,6 +50,13 @@ impl Definition {
     /// # Errors
     /// If it is not valid for this setting.
     pub fn parse(&self, given: &str) -> Result<String, Invalid> {
+        if given.len() > VALUE_BYTES_MAX {
+            return Err(Invalid::new(
+                self.key,
+                "",
+                format!("is longer than {} KiB", VALUE_BYTES_MAX >> 10),
+            ));
+        }
         let items: Vec<_> = given.split(',').map(str::trim).collect();
         let value = items.join(",");
         let are_urls = |schemes: &[&str]| items.iter().all(|item| is_url(item, schemes));

@@ -8,7 +8,7 @@ mod dry_run;
 mod erase_report;
 mod firmware;
 mod hand_over;
-mod list;
+pub(crate) mod list;
 pub(crate) mod mistakes;
 pub(crate) mod order;
 pub(super) mod order_message;

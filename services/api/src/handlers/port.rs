@@ -85,8 +85,7 @@ impl Api {
             "" => None,
             reference => Some(reference.parse::<NodeReference>()?.find_for(project, &state)?.id),
         };
-        let wanted =
-            state.ports().after(after).filter(|it| node.is_none_or(|id| it.spec.node == id));
+        let wanted = state.ports().listed(node, after);
         let seen = wanted.filter_map(|it| Some((it.id.into(), message_for(project, &state, it)?)));
         let (ports, next_page_token, revision) =
             page::fill_at(&state, &request.page_token, seen, page::size(request.page_size));

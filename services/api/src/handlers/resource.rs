@@ -108,9 +108,8 @@ impl<S: Spec, M> Kind<S, M> {
             "" => None,
             reference => Some(reference.parse::<NodeReference>()?.find(&state)?.id),
         };
-        let wanted = |it: &&Resource<S>| node.is_none() || it.spec.node() == node;
-        let all = (self.all)(&state).after(after);
-        let page = all.filter(wanted).map(|it| (it.id.into(), (self.message)(it)));
+        let page =
+            (self.all)(&state).listed(node, after).map(|it| (it.id.into(), (self.message)(it)));
         Ok(page::fill_at(&state, token, page, size))
     }
 }

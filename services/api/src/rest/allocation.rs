@@ -82,7 +82,10 @@ pub(super) async fn list(
             && node.is_none_or(|node| it.outcome.node() == Some(node))
     };
     let context = Context { state: &state, asked: &asked };
-    let allocations = state.allocations_after(None).filter(is_wanted);
+    let of_node = node.and_then(|node| state.allocation(state.node(node)?.allocation?));
+    let all = node.is_none().then(|| state.allocations_after(listing.after().map(Into::into)));
+    let allocations =
+        of_node.into_iter().chain(all.into_iter().flatten()).filter(is_wanted).cloned();
     let page = listing.page(allocations, &context, "allocations", &pairs)?;
     Ok(page.answer(&rest.api.ledger))
 }

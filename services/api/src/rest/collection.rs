@@ -246,12 +246,30 @@ pub(super) async fn page<C: Collection>(
     }
     let listing = C::RESOURCE.listing(&mut query, asked, path.ends_with("/detail"))?;
     let state = rest.api.state(Freshness::Latest).await?;
+    let node = only_node::<C>(&query, &state);
     let test = C::test(&mut query, &state)?;
     query.finish()?;
     let context = Context { state: &state, asked };
     let is_wanted = |it: &&Item<C>| test(&it.spec) && is_seen_with_node::<C>(asked, &state, it);
-    let wanted = (C::KIND.all)(&state).iter().filter(is_wanted);
-    Ok(listing.page(wanted, &context, path, &pairs)?.answer(&rest.api.ledger))
+    let listed = (C::KIND.all)(&state).listed(node, listing.after().map(Into::into));
+    Ok(listing
+        .page(listed.filter(is_wanted).cloned(), &context, path, &pairs)?
+        .answer(&rest.api.ledger))
+}
+
+/// The only node whose items can pass the query's filters, which check their own values. It is the nil
+/// id if there is no such node.
+fn only_node<C: Collection>(query: &Query, state: &State) -> Option<NodeId> {
+    let node = if let Some(node) = query.peek("node").or_else(|| query.peek("node_uuid")) {
+        reference(node).ok().and_then(|node| Some(node.find(state).ok()?.id))
+    } else if let Some(group) = query.peek("portgroup") {
+        find(state.portgroups(), group).ok().map(|group| group.spec.node)
+    } else {
+        let address = query.peek("address")?.parse::<MacAddress>().ok()?;
+        let key = C::Spec::named(&address.to_string())?;
+        (C::KIND.all)(state).find(&key).and_then(|item| item.spec.node())
+    };
+    Some(node.unwrap_or(NodeId::new(Uuid::nil())))
 }
 
 pub(super) async fn show<C: Collection>(

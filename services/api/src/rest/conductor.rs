@@ -48,7 +48,7 @@ pub(super) async fn list(
     query.finish()?;
     let state = rest.api.state(Freshness::Latest).await?;
     let context = Context { state: &state, asked: &asked };
-    let page = listing.page(state.conductors(), &context, "conductors", &pairs)?;
+    let page = listing.page(state.conductors().cloned(), &context, "conductors", &pairs)?;
     Ok(page.answer(&rest.api.ledger))
 }
 

@@ -84,35 +84,31 @@ pub(super) struct Listing<T: 'static> {
 }
 
 impl<T> Listing<T> {
+    /// The id after which the page starts, if it is in the order of ids. Earlier items need not be
+    /// passed to [`Self::page`].
+    pub(super) fn after(&self) -> Option<Uuid> {
+        self.marker.as_deref().filter(|_| self.is_by_id())?.parse().ok()
+    }
+
+    const fn is_by_id(&self) -> bool {
+        self.sort.is_none() && !self.descending
+    }
+
     /// Selects the page from `items`, which are ordered by id. `path` and `query` are those of the
-    /// request.
-    pub(super) fn page<'a, I: Borrow<T> + Clone + 'a>(
+    /// request. In that order, no item beyond the page is read.
+    pub(super) fn page<I: Borrow<T>>(
         self,
-        items: impl Iterator<Item = &'a I>,
+        items: impl Iterator<Item = I>,
         context: &Context<'_>,
         path: &str,
         query: &[(String, String)],
     ) -> Result<Page<T, I>, Fault> {
         let key = |item: &I| (self.resource.key)(item.borrow());
-        let mut items: Vec<&I> = items.collect();
-        if let Some(field) = self.sort {
-            let value = |item: &I| (field.show)(item.borrow(), context).into_value();
-            let mut sorted: Vec<_> = items.into_iter().map(|item| (value(item), item)).collect();
-            sorted.sort_by(|(a, _), (b, _)| compare(a, b));
-            items = sorted.into_iter().map(|(_, item)| item).collect();
-        }
-        if self.descending {
-            items.reverse();
-        }
-        let first = match &self.marker {
-            None => 0,
-            Some(marker) => match items.iter().position(|item| key(item) == *marker) {
-                Some(place) => place + 1,
-                None => self.resume_index(marker, &items)?,
-            },
+        let page: Vec<I> = match self.after().map(|id| id.to_string()) {
+            Some(marker) => items.skip_while(|item| key(item) <= marker).take(self.limit).collect(),
+            None if self.is_by_id() && self.marker.is_none() => items.take(self.limit).collect(),
+            None => self.rearranged(items.collect(), context)?,
         };
-        let rest = &items[first..];
-        let page = &rest[..rest.len().min(self.limit)];
         let next = page.last().filter(|_| page.len() == self.limit).map(|last| {
             let mut link = format!("{}?", context.asked.link(path));
             let kept = query.iter().filter(|(name, _)| name != "marker" && name != "limit");
@@ -122,19 +118,45 @@ impl<T> Listing<T> {
             link.push_str(&format!("limit={}&marker={}", self.limit, escaped(&key(last))));
             link
         });
-        let items = page.iter().copied().cloned().collect();
-        Ok(Page { listing: self, items, next, asked: context.asked.clone() })
+        Ok(Page { listing: self, items: page, next, asked: context.asked.clone() })
+    }
+
+    /// The page in another order, or after a marker that is no id.
+    fn rearranged<I: Borrow<T>>(
+        &self,
+        mut items: Vec<I>,
+        context: &Context<'_>,
+    ) -> Result<Vec<I>, Fault> {
+        if let Some(field) = self.sort {
+            let value = |item: &I| (field.show)(item.borrow(), context).into_value();
+            let mut sorted: Vec<_> = items.into_iter().map(|item| (value(&item), item)).collect();
+            sorted.sort_by(|(a, _), (b, _)| compare(a, b));
+            items = sorted.into_iter().map(|(_, item)| item).collect();
+        }
+        if self.descending {
+            items.reverse();
+        }
+        let first = match &self.marker {
+            None => 0,
+            Some(marker) => {
+                match items.iter().position(|item| (self.resource.key)(item.borrow()) == *marker) {
+                    Some(place) => place + 1,
+                    None => self.resume_index(marker, &items)?,
+                }
+            }
+        };
+        Ok(items.into_iter().skip(first).take(self.limit).collect())
     }
 
     /// The index at which to resume if the marker's item has left the list.
-    fn resume_index<I: Borrow<T>>(&self, marker: &str, items: &[&I]) -> Result<usize, Fault> {
+    fn resume_index<I: Borrow<T>>(&self, marker: &str, items: &[I]) -> Result<usize, Fault> {
         let key = |item: &I| (self.resource.key)(item.borrow());
         let id = Uuid::parse_str(marker).ok().filter(|_| self.sort.is_none());
         let Some(id) = id.map(|id| id.to_string()) else {
             let name = self.resource.name;
             return Err(Fault::bad_request(format!("marker `{marker}` is not one of the {name}")));
         };
-        let is_before = |item: &&I| if self.descending { key(item) > id } else { key(item) < id };
+        let is_before = |item: &I| if self.descending { key(item) > id } else { key(item) < id };
         Ok(items.partition_point(is_before))
     }
 }

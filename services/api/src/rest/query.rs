@@ -14,6 +14,11 @@ impl Query {
         Self(pairs.into_iter().collect())
     }
 
+    /// The text of a parameter, which is left for [`Self::take`].
+    pub(super) fn peek(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
     /// The text of a parameter.
     pub(super) fn take(&mut self, name: &str) -> Option<String> {
         self.0.remove(name)

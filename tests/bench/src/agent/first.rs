@@ -56,7 +56,7 @@ fn enlarged(small: &Image, bytes: u64) -> anyhow::Result<Image> {
 }
 
 /// Deploys with a new cluster. Returns the costs until `active`, and until the node has the image's
-/// raw digest, which is when `--wait` returns.
+/// raw digest, which is when `--wait-for-digest` returns.
 async fn deploy(
     image: &Image,
     disk_bytes: u64,

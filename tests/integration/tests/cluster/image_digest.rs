@@ -59,7 +59,8 @@ async fn wait_returns_the_deferred_digest() {
     cluster.available_node("m", LARGE_DISK_BYTES).await.unwrap();
     let image = format!("file://{}", placed(&cluster).display());
 
-    let arguments = ["node", "deploy", "m", "--image", &image, "--wait", "-o", "json"];
+    let arguments =
+        ["node", "deploy", "m", "--image", &image, "--wait", "--wait-for-digest", "-o", "json"];
     let output = cluster.bessemer(&[1], &arguments).unwrap();
     assert!(output.status.success(), "{output:?}");
     let node: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -67,7 +68,7 @@ async fn wait_returns_the_deferred_digest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wait_explains_the_digest_and_can_end_without_it() {
+async fn wait_ends_without_the_digest_unless_it_is_asked_for() {
     let cluster = Cluster::start(&Options::site()).await.unwrap();
     // Its digest takes minutes, so that it is missing in both waits.
     let bytes = 500 * DEFERRED_BYTES;
@@ -84,11 +85,10 @@ async fn wait_explains_the_digest_and_can_end_without_it() {
         String::from_utf8(output.stderr).unwrap()
     };
 
-    let text =
-        stderr(&["node", "deploy", "m", "--image", &image, "--wait", "--no-wait-for-digest"]);
+    let text = stderr(&["node", "deploy", "m", "--image", &image, "--wait"]);
     assert!(!text.contains("digest"), "{text}");
     cluster.until_state("m", "active").await.unwrap();
-    let text = stderr(&["node", "rebuild", "m", "--wait", "--timeout", "20"]);
+    let text = stderr(&["node", "rebuild", "m", "--wait", "--wait-for-digest", "--timeout", "20"]);
     assert!(
         text.contains("m is `active`; waiting for the image cache to compute the raw digest"),
         "{text}"

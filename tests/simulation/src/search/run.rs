@@ -48,7 +48,7 @@ pub(super) struct Nodes(Vec<Arc<Node>>);
 
 impl Nodes {
     fn of(state: &State) -> Self {
-        Self(state.shared_nodes().cloned().collect())
+        Self(state.nodes_of(None, None).cloned().collect())
     }
 
     pub(super) fn node(&self, id: NodeId) -> Option<&Node> {
@@ -240,7 +240,7 @@ impl Run {
 
     pub(super) fn node(&self) -> Option<Arc<Node>> {
         let id = self.node_id();
-        self.state.shared_nodes().find(|node| node.id == id).cloned()
+        self.state.shared_node(id).cloned()
     }
 
     pub(super) fn note(&mut self, line: impl FnOnce() -> String) {

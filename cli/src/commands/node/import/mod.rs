@@ -1,5 +1,6 @@
 //! `node import`: enrols the machines of a file, after checking all of them.
 
+mod parts;
 mod scan;
 
 use std::collections::BTreeMap;
@@ -117,7 +118,7 @@ impl Import {
             }
         }
         enroll.dry_run = true;
-        let mut checked = session.client.enroll_machines(enroll.clone()).await?.machines;
+        let mut checked = parts::enroll(session, enroll.clone()).await?;
         if self.dry_run
             && session.client.list_conductors(ListConductorsRequest {}).await?.conductors.is_empty()
         {
@@ -152,7 +153,7 @@ impl Import {
         };
         enroll.dry_run = false;
         enroll.manage = self.manage;
-        let enrolled = session.client.enroll_machines(enroll).await?.machines;
+        let enrolled = parts::enroll(session, enroll).await?;
         warn_of_ipmi_logins(&enrolled);
         suggest_manage(&enrolled, self.manage);
         finish(session, &enrolled, self.manage, failures).await

@@ -102,7 +102,7 @@ impl State {
         let node = self.node(self.allocation(id)?.outcome.node()?)?;
         let is_unused = is_idle(node.provision.state)
             && !self.is_held(node.id)
-            && !self.rollouts().any(|rollout| rollout.is_pending(node.id));
+            && self.pending_rollout(node.id).is_none();
         (self.expiry(id)?.at <= now && is_unused).then_some(node)
     }
 

@@ -8,6 +8,7 @@ use crate::machine::record::{NodeChange, NodeRecord};
 use crate::machine::{Event, EventRecord, Restored, SealedEvent, State, Subject, Tip};
 use crate::model::EventHash;
 use crate::model::ids::{CommandId, NodeId};
+use crate::network::rules::index;
 use crate::site::{Credential, Phase};
 
 /// A resource's spec after an event; `None` if the event deletes it.
@@ -125,6 +126,7 @@ impl State {
             for id in ids {
                 self.records[&id].mark_restored(record.at);
             }
+            index::renew_all(self);
             // The hosts may have newer credentials, and a join token may have been used since.
             let site = Arc::make_mut(&mut self.site);
             if let Some(rotation) = site.rotations.get(&Credential::Authority)
@@ -180,7 +182,7 @@ impl State {
                 indexes.mark_duplicate(id, deleted.holder(), None);
             }
             self.deleted_nodes.insert(id, record.sequence);
-            return;
+            return index::renew(self, id);
         }
         let known = records.get_mut(&id).expect("a node's first event creates it");
         let node = &known.node;
@@ -188,6 +190,7 @@ impl State {
             indexes.rename(id, node.name.as_ref(), name.as_ref());
             indexes.adopt(id, node.spec.parent_node, spec.parent_node);
             indexes.update_bmc(id, Some(&node.spec), Some(spec));
+            indexes.update_projects(id, Some(&node.spec), Some(spec));
         }
         if let Event::ProvisionStateChanged { to, .. } = &record.event {
             indexes.recount(Some(node.provision.state), Some(*to));
@@ -211,5 +214,6 @@ impl State {
             indexes.identify(id, old_uuid, known.node.system_uuid());
         }
         indexes.offer(id, known.node.offer_key());
+        index::renew(self, id);
     }
 }

@@ -369,5 +369,6 @@ impl State {
         }
         self.templates.ids().collect::<Vec<_>>().into_iter().for_each(|id| self.index_baseline(id));
         self.rebuild_rings();
+        crate::network::rules::index::renew_all(self);
     }
 }

@@ -51,16 +51,22 @@ impl State {
         self.records.values().map(|record| &*record.node)
     }
 
-    /// Like [`Self::nodes`], for callers that keep nodes longer than the state.
-    pub fn shared_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
-        self.records.values().map(|record| &record.node)
-    }
-
-    /// Nodes with an id after `after`, by id.
-    pub fn nodes_after(&self, after: Option<NodeId>) -> impl Iterator<Item = &Node> {
+    /// The nodes that a project owns or leases, or else all, by id and after `after`. They are shared,
+    /// for callers that keep them longer than the state.
+    pub fn nodes_of<'a>(
+        &'a self,
+        project: Option<&str>,
+        after: Option<NodeId>,
+    ) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
         use std::ops::Bound::{Excluded, Unbounded};
-        let start = after.map_or(Unbounded, Excluded);
-        self.records.range((start, Unbounded)).map(|(_, record)| &*record.node)
+        let later = (after.map_or(Unbounded, Excluded), Unbounded);
+        let own = project.and_then(|project| self.indexes.nodes_by_project.get(project));
+        let own = own
+            .into_iter()
+            .flat_map(move |ids| ids.range(later))
+            .filter_map(|id| self.records.get(id));
+        let all = project.is_none().then(|| self.records.range(later)).into_iter().flatten();
+        own.chain(all.map(|(_, record)| record)).map(|record| &record.node)
     }
 
     /// A node's children, by id.
@@ -135,11 +141,6 @@ impl State {
     /// The private parts of a node's record. They are empty for an unknown node.
     pub(crate) fn parts(&self, node: NodeId) -> &Parts {
         self.records.get(&node).map_or_else(|| Parts::empty(), NodeRecord::parts)
-    }
-
-    /// The attachment of each node.
-    pub(crate) fn attachments(&self) -> impl Iterator<Item = (NodeId, &Attachment)> {
-        self.records.iter().map(|(id, record)| (*id, &*record.parts().network))
     }
 
     /// The settings of the node's switch ports, and its VIFs.

@@ -103,7 +103,7 @@ impl State {
         }
     }
 
-    /// Of the derived indexes, only the rings and those of ports are kept: conductors read no
+    /// Of the derived indexes, only the rings and those of ports and networks are kept: conductors read no
     /// others.
     fn copy(&mut self, source: &Self, subject: Subject) {
         match subject {
@@ -122,6 +122,7 @@ impl State {
                     None => self.records.remove(&id),
                 };
                 copy_entry(&mut self.deleted_nodes, &source.deleted_nodes, id);
+                crate::network::rules::index::renew(self, id);
             }
             Subject::Allocation(id) => {
                 copy_entry(&mut self.allocations, &source.allocations, id);

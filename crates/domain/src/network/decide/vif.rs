@@ -4,6 +4,7 @@ use super::edits::check_no_plan;
 use crate::machine::decide::decision::Decision;
 use crate::machine::{Event, State, Subject};
 use crate::model::{ErrorKind, Invalid};
+use crate::network::rules::index;
 use crate::network::{Backend, Vif};
 use crate::node::Node;
 
@@ -23,7 +24,7 @@ pub(crate) fn attach(
     check_no_plan(node, "attaching a VIF")?;
     let has_it = |vifs: &[Vif]| vifs.iter().any(|vif| vif.id == wanted.id);
     let attached = &state.attachment(node.id).vifs;
-    if state.attachments().any(|(_, attachment)| has_it(&attachment.vifs)) {
+    if index::is_attached(state, &wanted.id) {
         return Err(ErrorKind::AlreadyExists {
             field: "vif".to_owned(),
             value: wanted.id.clone(),

@@ -3,7 +3,7 @@
 //!
 //! `decide` checks it on the state that a change leads to, and on the target of each move.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::placement::placement;
@@ -36,7 +36,7 @@ pub struct Conflict {
     pub purpose: Option<Network>,
 }
 
-type Claim = (Segment, NetworkUser);
+pub(super) type Claim = (Segment, NetworkUser);
 
 impl fmt::Display for Segment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -131,7 +131,7 @@ fn claims<'a>(
 }
 
 /// The networks that are in effect, and the VLANs to which a system returns from a service network.
-fn held_by<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = Claim> {
+pub(super) fn held_by<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = Claim> {
     let latest = state.attachment(node.id).latest().filter(|it| it.network != Network::Tenant);
     let usage = latest
         .and_then(|it| it.usage.as_ref())
@@ -163,16 +163,6 @@ fn claims_of(state: &State, node: &Node) -> BTreeSet<Claim> {
 
 /// Compares the claims of some nodes with the site's settings and with all other nodes.
 fn conflicts_of(state: &State, claimed: &[(&Node, BTreeSet<Claim>)]) -> BTreeSet<Conflict> {
-    let wanted = claimed.iter().flat_map(|(_, claims)| claims);
-    let mut users: BTreeMap<Segment, BTreeMap<NetworkUser, Vec<NodeId>>> =
-        wanted.map(|(segment, _)| (segment.clone(), BTreeMap::new())).collect();
-    for other in state.nodes().filter(|_| !claimed.is_empty()) {
-        for (segment, user) in held_by(state, other) {
-            if let Some(users) = users.get_mut(&segment) {
-                users.entry(user).or_default().push(other.id);
-            }
-        }
-    }
     let shared = vlans::shared_vlans(state);
     let mut conflicts = BTreeSet::new();
     for (node, claims) in claimed {
@@ -181,8 +171,8 @@ fn conflicts_of(state: &State, claimed: &[(&Node, BTreeSet<Claim>)]) -> BTreeSet
             let vlan = if let Segment::Vlan(vlan) = segment { Some(vlan) } else { None };
             let is_shared = vlan.is_some_and(|it| shared.contains(it));
             let of_site = vlan.and_then(|it| reserved.get(it)).map(|it| NetworkUser::Site(*it));
-            let of_nodes = users[segment].iter().filter(|it| it.1.iter().any(|id| *id != node.id));
-            let others = of_site.into_iter().chain(of_nodes.map(|it| it.0.clone()));
+            let of_nodes = state.indexes.networks.other_users(segment, node.id);
+            let others = of_site.into_iter().chain(of_nodes.cloned());
             conflicts.extend(others.filter(|it| excludes(user, it, is_shared)).map(|other| {
                 let purpose = if let NetworkUser::Site(it) = user { Some(*it) } else { None };
                 Conflict { node: node.id, segment: segment.clone(), other, purpose }

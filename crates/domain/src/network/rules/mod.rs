@@ -1,6 +1,7 @@
 //! Computes the switch settings for a node, and refuses those that are unsafe.
 
 mod cables;
+pub(crate) mod index;
 pub mod isolation;
 
 mod placement;

@@ -3,14 +3,12 @@
 use serde_json::{Value, json};
 
 use super::settings::not_configured;
-use super::{check_cables, configured_network, isolation, service_url, vlans};
+use super::{check_cables, configured_network, index, isolation, service_url, vlans};
 use crate::machine::State;
 use crate::model::json::JsonMap;
 use crate::model::{Problem, Reason};
 use crate::network::port::{Port, PortSpec};
-use crate::network::{
-    Backend, Binding, Link, Network, Placement, Switchport, Vif, is_same_port_name, is_unmanaged,
-};
+use crate::network::{Backend, Binding, Link, Network, Placement, Switchport, Vif, is_unmanaged};
 use crate::node::Node;
 
 /// The settings for `network`. Needs the whole state: a share lacks port groups and other nodes.
@@ -207,25 +205,12 @@ fn check_exclusive(state: &State, node: &Node) -> Result<(), Problem> {
     for port in state.ports().of(node.id).filter(|port| !is_unmanaged(&port.spec)) {
         let Some(link) = Link::of(&port.spec) else { continue };
         let names_it = |other: &&Port| {
-            // This runs for every port of the site, and the name rules nearly all of them out.
-            let name = other.spec.local_link_connection.get("port_id").and_then(Value::as_str);
-            name.is_some_and(|name| is_same_port_name(name, &link.port_id))
-                && other.id != port.id
-                && Link::of(&other.spec).is_some_and(|it| it.is_same_port(&link))
+            other.id != port.id && Link::of(&other.spec).is_some_and(|it| it.is_same_port(&link))
         };
-        let has_not_left = || {
-            // Any other node has been moved as soon as its link was changed.
-            let mut others = state.nodes().filter(|it| it.id != node.id).filter(|other| {
-                let attachment = state.attachment(other.id);
-                attachment.pending.is_some() || attachment.failure.is_some() || attachment.is_stale
-            });
-            others.find(|other| {
-                let possible = state.attachment(other.id).possible();
-                let mut links = possible.flat_map(|(binding, _)| binding.links());
-                links.any(|it| it.is_same_port(&link))
-            })
-        };
-        let named_by = state.ports().iter().find(names_it).and_then(|it| state.node(it.spec.node));
+        let has_not_left = || index::still_on(state, &link, node.id);
+        let tagged = link.tags_of_same_port().flat_map(|tag| state.ports().tagged(tag));
+        let named_by =
+            tagged.filter(names_it).min_by_key(|it| it.id).and_then(|it| state.node(it.spec.node));
         let (other, finding) = match (named_by, named_by.is_none().then(has_not_left).flatten()) {
             (Some(other), _) => (other, "names it too; correct one of the links"),
             (None, Some(other)) => (other, "has not left it yet; see that node's network status"),

@@ -37,7 +37,7 @@ impl State {
         if node.idle_timeout().is_some_and(|until| Some(until) == hold.idle_until) {
             actions.push("power off at the idle timeout".to_owned());
         }
-        let rollouts = self.rollouts().filter(|rollout| rollout.is_pending(node.id));
+        let rollouts = self.pending_rollout(node.id).into_iter();
         actions.extend(rollouts.map(|it| format!("{} by rollout {}", it.spec.verb(), it.label())));
         actions.extend(hold.is_unverified.then(|| "offer it as unused".to_owned()));
         actions

@@ -35,7 +35,7 @@ pub(crate) fn cancel_deferred_orders(
         }
         if let Some(change) = tenancy.or_else(|| change_of_use(event)).filter(|_| seen.insert(*id))
         {
-            let rollouts = state.rollouts().filter(|rollout| rollout.is_pending(*id));
+            let rollouts = state.pending_rollout(*id).into_iter();
             cancelled.extend(rollouts.map(|it| (Subject::Rollout(it.id), skipped(node, change))));
         }
     }

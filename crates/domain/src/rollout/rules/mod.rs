@@ -88,6 +88,13 @@ fn reason_to_stop(
     Some(format!("{why}; the last one, {}: {}", label_of(state, newest.node), newest.reason))
 }
 
+impl State {
+    /// The rollout that has yet to start the node's turn.
+    pub(crate) fn pending_rollout(&self, node: NodeId) -> Option<&Rollout> {
+        self.rollout(*self.indexes.pending.get(&node)?)
+    }
+}
+
 /// The name of a node that may have been deleted.
 pub(crate) fn label_of(state: &State, node: NodeId) -> String {
     state.node(node).map_or_else(|| node.to_string(), Node::label)

@@ -30,6 +30,7 @@ use self::finding::{Finding, Severity};
 use self::observations::{ExaminedMember, MemberReport, NoCache, Observations};
 use crate::handlers::api::Api;
 use crate::handlers::caller::Requester;
+use crate::handlers::node::list::Shown;
 use crate::handlers::site::inventory::Inventory;
 use crate::upstream;
 
@@ -165,7 +166,8 @@ impl Api {
         let state = self.ledger.state();
         let mut nodes = Vec::new();
         for node in state.nodes() {
-            let mut node = self.listed(None, &state, node, true);
+            let mut node =
+                self.listed(None, &state, node, Shown { problems: true, config_drive: false });
             // These are large, and no check reads them.
             if let Some(status) = &mut node.status {
                 status.deployment = None;

@@ -1,5 +1,7 @@
 //! Pages and selections of nodes.
 
+use std::sync::Arc;
+
 use bessemer_access::Who;
 use bessemer_domain::fitness::queries::{Counts, count_by};
 use bessemer_domain::model::ids::NodeId;
@@ -10,6 +12,7 @@ use bessemer_domain::selector::{NodeKey, Selector};
 use bessemer_domain::{Cause, Invalid, RequestError, State};
 use bessemer_proto::{message, v1};
 use bessemer_secrets::has_unsealed;
+use bessemer_wire::mask::CONFIG_DRIVE;
 use bessemer_wire::{filter, redact};
 
 use crate::handlers::api::{Api, Freshness};
@@ -19,6 +22,25 @@ use crate::handlers::{page, project};
 /// The most keys by which nodes are counted.
 const KEYS_MAX: usize = 8;
 
+/// The optional parts of a listed node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shown {
+    pub(crate) problems: bool,
+    pub(crate) config_drive: bool,
+}
+
+/// `None` if the node has none.
+fn without_config_drive(node: &Node) -> Option<Node> {
+    let is_deployed = node.deployment.as_ref().is_some_and(|it| it.spec.config_drive.is_some());
+    let is_requested = node.spec.instance_info.contains_key(CONFIG_DRIVE);
+    let mut bare = (is_deployed || is_requested).then(|| node.clone())?;
+    bare.deployment.iter_mut().for_each(|deployment| deployment.spec.config_drive = None);
+    if is_requested {
+        Arc::make_mut(&mut bare.spec).instance_info.remove(CONFIG_DRIVE);
+    }
+    Some(bare)
+}
+
 impl Api {
     pub(super) async fn node_page(
         &self,
@@ -27,14 +49,14 @@ impl Api {
     ) -> Result<v1::ListNodesResponse, RequestError> {
         let size = page::size(request.page_size);
         let after = page::after(&request.page_token)?.map(NodeId::new);
+        let shown =
+            Shown { problems: request.with_problems, config_drive: !request.without_config_drives };
         let filter = Filter::try_new(request.filter.unwrap_or_default())?;
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let nodes = state
-            .nodes_after(after)
+            .nodes_of(who.project(), after)
             .filter(|node| filter.matches(who.project(), &state, node))
-            .map(|node| {
-                (node.id.as_uuid(), self.listed(who.project(), &state, node, request.with_problems))
-            });
+            .map(|node| (node.id.as_uuid(), self.listed(who.project(), &state, node, shown)));
         let (nodes, next_page_token, revision) =
             page::fill_at(&state, &request.page_token, nodes, size);
         let history_id = history_id(&state);
@@ -62,8 +84,10 @@ impl Api {
         let unallocated = impact.skips_allocated(Some(&filter.selector));
         let project = requester.who.project();
         let state = self.state(Freshness::Latest).await?;
-        let nodes =
-            state.nodes().filter(|node| filter.matches(project, &state, node)).map(|node| {
+        let nodes = state
+            .nodes_of(project, None)
+            .filter(|node| filter.matches(project, &state, node))
+            .map(|node| {
                 let cause =
                     impact.skips(&state, node, Some(&filter.selector)).map_or("", Cause::as_str);
                 message!(v1::SelectedNode {
@@ -90,7 +114,8 @@ impl Api {
             .map_err(|it| Invalid { field: "keys".to_owned(), ..it })?;
         let filter = Filter::try_new(request.filter.unwrap_or_default())?;
         let (project, state) = (requester.who.project(), self.state(Freshness::Latest).await?);
-        let nodes = state.nodes().filter(|node| filter.matches(project, &state, node));
+        let nodes =
+            state.nodes_of(project, None).filter(|node| filter.matches(project, &state, node));
         let seen = Vec::from_iter(nodes.map(|node| project::view(project, &state, node)));
         let rows = count_by(&state, seen.iter().map(|node| &**node), &keys);
         let row = |(values, [free, leased, unfit, other]): (Vec<String>, Counts)| {
@@ -106,11 +131,12 @@ impl Api {
         project: Option<&str>,
         state: &State,
         node: &Node,
-        with_problems: bool,
+        shown: Shown,
     ) -> v1::Node {
-        let mut message = self.node_message_for(project, state, node);
+        let bare = if shown.config_drive { None } else { without_config_drive(node) };
+        let mut message = self.node_message_for(project, state, bare.as_ref().unwrap_or(node));
         if let Some(status) =
-            message.status.as_mut().filter(|_| with_problems && !project::is_lessee(project, node))
+            message.status.as_mut().filter(|_| shown.problems && !project::is_lessee(project, node))
         {
             status.problems = self
                 .problems(state, &project::View::new(project, state, node).node_with_settings());

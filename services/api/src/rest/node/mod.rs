@@ -124,18 +124,29 @@ async fn page(
 ) -> Result<Response, Fault> {
     let mut query = Query::new(pairs.iter().cloned().chain(within).collect());
     let listing = NODE.listing(&mut query, asked, path.ends_with("/detail"))?;
+    let [instance, parent] =
+        ["instance_uuid", "parent_node"].map(|name| query.peek(name).map(str::to_owned));
     let filter = Filter::try_new(&mut query, asked.version.0)?;
     query.finish()?;
     let state = rest.api.state(Freshness::Latest).await?;
     let context = Context { state: &state, asked };
-    let seen = state.shared_nodes().filter(|node| is_seen(asked.project(), node));
-    let seen: Vec<_> = seen
-        .map(|node| match view(asked.project(), &state, node) {
+    // The filter decides; these only spare it the other nodes.
+    let candidates: Box<dyn Iterator<Item = &Arc<Node>>> = if let Some(instance) = instance {
+        let allocation = instance.parse().ok().and_then(|id| state.allocation(id));
+        Box::new(allocation.and_then(|it| state.shared_node(it.outcome.node()?)).into_iter())
+    } else if let Some(parent) = parent {
+        let children = parent.parse().into_iter().flat_map(|id| state.children_of(id));
+        Box::new(children.filter_map(|child| state.shared_node(child.id)))
+    } else {
+        Box::new(state.nodes_of(asked.project(), listing.after().map(NodeId::new)))
+    };
+    let seen = candidates.filter(|node| is_seen(asked.project(), node)).map(|node| {
+        match view(asked.project(), &state, node) {
             Cow::Borrowed(_) => Arc::clone(node),
             Cow::Owned(node) => Arc::new(node),
-        })
-        .collect();
-    let nodes = seen.iter().filter(|node| filter.matches(node, &context));
+        }
+    });
+    let nodes = seen.filter(|node| filter.matches(node, &context));
     Ok(listing.page(nodes, &context, path, &pairs)?.answer(&rest.api.ledger))
 }
 
