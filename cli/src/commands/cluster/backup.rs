@@ -173,14 +173,14 @@ impl Restore {
         let Self { file, data_dir, member_id, address } = self;
         let actor = session.actor.clone();
         let dir = data_dir.clone();
-        let (restored, keys) = tokio::task::spawn_blocking(move || {
+        let restored = tokio::task::spawn_blocking(move || {
             let member = SoleMember { id: MemberId(member_id), address: &address };
-            let restored = backup::restore(&file, &dir, member, &actor, Vec::new())?;
-            Ok((restored, keys_needed(&backup::read_state(&file)?.1)))
+            backup::restore(&file, &dir, member, &actor, Vec::new())
         })
         .await
         .map_err(|error| Failure::failed(error.to_string()))?
         .map_err(|error| refusal(&error))?;
+        let keys = keys_needed(&restored.state);
         if session.format.is_data() {
             return session.format.data(&json!({
                 "data_dir": data_dir,

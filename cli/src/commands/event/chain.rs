@@ -7,6 +7,7 @@ use std::num::NonZeroU64;
 
 use bessemer_proto::v1::Event;
 use prost_types::Timestamp;
+use serde::de::IgnoredAny;
 use sha2::{Digest, Sha256};
 
 use super::record::Record;
@@ -84,7 +85,7 @@ impl Chain {
         if event.revision != revision {
             return Err(ChainErrorKind::Gap { found: event.revision });
         }
-        let record = Record::of(event)
+        let record = serde_json::from_slice(&event.record)
             .map_err(|error| ChainErrorKind::Unreadable { reason: error.to_string() })?;
         agree(event, &record)?;
         let expected = match self.sequences.get(&event.subject) {
@@ -161,18 +162,20 @@ impl Chain {
 }
 
 /// Compares the message's fields with the record, because only the record is hashed.
-fn agree(event: &Event, record: &Record) -> Result<(), ChainErrorKind> {
-    fn same(
+fn agree(event: &Event, record: &Record<IgnoredAny>) -> Result<(), ChainErrorKind> {
+    fn same<T: PartialEq + fmt::Display>(
         field: &'static str,
-        told: impl fmt::Display,
-        recorded: impl fmt::Display,
+        told: T,
+        recorded: T,
     ) -> Result<(), ChainErrorKind> {
-        let (told, recorded) = (told.to_string(), recorded.to_string());
         if told == recorded {
-            Ok(())
-        } else {
-            Err(ChainErrorKind::Contradiction { field, told, recorded })
+            return Ok(());
         }
+        Err(ChainErrorKind::Contradiction {
+            field,
+            told: told.to_string(),
+            recorded: recorded.to_string(),
+        })
     }
     same("revision", event.revision, record.revision)?;
     same("subject", &event.subject, &record.subject)?;

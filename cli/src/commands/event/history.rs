@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use bessemer_client::Client;
+use bessemer_client::{Client, Error};
 use bessemer_domain::ErrorCode;
-use bessemer_proto::v1::{Event, GetStatusRequest, ListEventsRequest};
+use bessemer_proto::v1::{Event, GetStatusRequest, ListEventsRequest, ListEventsResponse};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::archive::Archive;
 use super::chain::{Chain, ChainError, Witness};
@@ -33,14 +34,11 @@ pub(super) async fn of_cluster(
         status => status?.revision,
     };
     let mut chain = Chain::default();
+    let mut next = page_after(client, 0);
     while chain.revision() < newest {
-        let page = client
-            .list_events(ListEventsRequest {
-                after_revision: chain.revision(),
-                page_size: PAGE_SIZE,
-                ..ListEventsRequest::default()
-            })
-            .await?;
+        let page = next.await.map_err(|error| Failure::failed(error.to_string()))??;
+        // The member reads the next page while this one is verified.
+        next = page_after(client, page.events.last().map_or(newest, |event| event.revision));
         if chain.revision() == 0 && page.dropped_revision > 0 {
             let hash = hex::encode(&page.dropped_hash);
             chain = Chain::after(Witness { hash, revision: page.dropped_revision });
@@ -63,6 +61,16 @@ pub(super) async fn of_cluster(
         }
     }
     Ok(chain)
+}
+
+fn page_after(
+    client: &Client,
+    after_revision: u64,
+) -> AbortOnDropHandle<Result<ListEventsResponse, Error>> {
+    let client = client.clone();
+    let request =
+        ListEventsRequest { after_revision, page_size: PAGE_SIZE, ..ListEventsRequest::default() };
+    AbortOnDropHandle::new(tokio::spawn(async move { client.list_events(request).await }))
 }
 
 /// Like [`of_cluster`], but reads an export, up to its end or to `until`.

@@ -2,12 +2,14 @@
 
 use bessemer_proto::v1::Event;
 use bessemer_wire::mask;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// A stored record.
+/// A stored record, whose payload is read as `D`.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
-pub(crate) struct Record {
+#[serde(bound = "D: DeserializeOwned + Default")]
+pub(crate) struct Record<D = Value> {
     /// Position in the cluster's history.
     pub revision: u64,
     pub subject: String,
@@ -17,17 +19,17 @@ pub(crate) struct Record {
     pub at: u64,
     pub actor: String,
     pub command_id: String,
-    pub event: Fact,
+    pub event: Fact<D>,
 }
 
 /// An event's type and payload.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
-pub(crate) struct Fact {
+pub(crate) struct Fact<D = Value> {
     /// Stable name.
     #[serde(rename = "type")]
     pub kind: String,
     #[serde(default)]
-    pub data: Value,
+    pub data: D,
 }
 
 impl Record {

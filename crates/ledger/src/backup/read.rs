@@ -5,11 +5,10 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use bessemer_domain::migrate::Reader;
-use bessemer_domain::{ChainVerifier, Revision, State, Tip};
+use bessemer_domain::{ChainVerifier, Revision, SealedEvent, State, Tip};
 use sha2::{Digest, Sha256};
 
 use super::{COMPRESSED_VERSION, FORMAT, Header, Trailer, VERSION, parse_hash};
-use crate::store::StoredEvent;
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -75,11 +74,17 @@ pub fn read_state(path: &Path) -> Result<(Header, State), DamagedBackup> {
     read(path, |_| Ok(())).map(|(header, reader)| (header, reader.into_state()))
 }
 
+/// The header alone, which only [`read`] verifies.
+pub(super) fn unverified_header(path: &Path) -> Result<Header, DamagedBackup> {
+    let damaged = |damage| DamagedBackup { path: path.to_owned(), damage };
+    Ok(open(path).map_err(damaged)?.0)
+}
+
 /// Verifies a backup, and passes its events to `take` in order. They can be trusted only once this
 /// returns `Ok`.
 pub(super) fn read<E: From<DamagedBackup>>(
     path: &Path,
-    mut take: impl FnMut(Vec<StoredEvent>) -> Result<(), E>,
+    mut take: impl FnMut(Vec<SealedEvent>) -> Result<(), E>,
 ) -> Result<(Header, Reader), E> {
     let damaged = |damage| DamagedBackup { path: path.to_owned(), damage };
     let (header, mut lines) = open(path).map_err(damaged)?;
@@ -178,7 +183,7 @@ impl<R: BufRead> Lines<R> {
         Ok(header)
     }
 
-    fn event(&mut self, chain: &mut ChainVerifier) -> Result<StoredEvent, Damage> {
+    fn event(&mut self, chain: &mut ChainVerifier) -> Result<SealedEvent, Damage> {
         let revision = chain.tip().revision.next();
         let line = self.next(EVENT_BYTES_MAX, || format!("event {revision}"))?;
         self.digest(&line);
@@ -187,9 +192,8 @@ impl<R: BufRead> Lines<R> {
             .split_at_checked(HASH_DIGITS)
             .and_then(|(hash, rest)| Some((parse_hash(hash)?, rest.strip_prefix(b" ")?)))
             .ok_or_else(|| refuse("it is not a hash and a record".to_owned()))?;
-        let record = bytes::Bytes::copy_from_slice(record);
-        chain.take(&record, hash).map_err(|error| refuse(error.to_string()))?;
-        Ok(StoredEvent { revision, record, hash })
+        let decoded = chain.take(record, hash).map_err(|error| refuse(error.to_string()))?;
+        Ok(SealedEvent { record: decoded, bytes: record.to_vec(), hash })
     }
 
     fn state(&mut self, tip: Tip) -> Result<Reader, Damage> {

@@ -8,12 +8,12 @@ use std::time::SystemTime;
 
 use bessemer_domain::model::ids::{CommandId, RestorationId};
 use bessemer_domain::site::SiteCommand;
-use bessemer_domain::{Command, CommandBody, Revision, Timestamp, Tip};
+use bessemer_domain::{Command, CommandBody, Revision, State, Timestamp};
 use openraft::Membership;
 use uuid::Uuid;
 
 use super::Header;
-use super::read::{DamagedBackup, read, verify};
+use super::read::{DamagedBackup, read, unverified_header};
 use crate::change::check_address;
 use crate::data_dir::{self, RESTORING};
 use crate::machine::old_level;
@@ -31,13 +31,14 @@ const LOG_INDEX: u64 = 1;
 const CACHE_BYTES: u64 = 64 << 20;
 
 /// The result of a restore.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Restored {
     pub backup: Header,
     /// Distinguishes histories that have diverged since the backup.
     pub restoration: RestorationId,
     /// The latest revision after the restore.
     pub revision: Revision,
+    pub state: State,
 }
 
 /// A restore failed.
@@ -81,8 +82,7 @@ pub fn restore(
 ) -> Result<Restored, RestoreError> {
     check_address(member.address)?;
     expect_empty(dir)?;
-    // Verify the whole backup before writing anything.
-    let dropped = verify(backup)?.after.unwrap_or_default();
+    let is_new = !dir.exists();
     let building = dir.join(RESTORING);
     let io_at = |path: &Path| {
         let path = path.to_owned();
@@ -93,7 +93,14 @@ pub fn restore(
         fs::remove_dir_all(&building).map_err(io_at(&building))?;
     }
     data_dir::create(dir).and_then(|()| fs::create_dir(&building)).map_err(io_at(&building))?;
-    let restored = fill(backup, dropped, &building, member, actor, changes)?;
+    let restored = fill(backup, &building, member, actor, changes);
+    if restored.is_err() {
+        fs::remove_dir_all(&building).map_err(io_at(&building))?;
+        if is_new {
+            fs::remove_dir(dir).map_err(io_at(dir))?;
+        }
+    }
+    let restored = restored?;
     move_up(&building, dir).map_err(io_at(dir))?;
     Ok(restored)
 }
@@ -129,18 +136,21 @@ fn expect_empty(dir: &Path) -> Result<(), RestoreError> {
     Ok(())
 }
 
+/// Verifies the backup while it fills `dir`, which the caller must discard after an error.
 pub(super) fn fill(
     backup: &Path,
-    dropped: Tip,
     dir: &Path,
     member: SoleMember<'_>,
     actor: &str,
     changes: Vec<SiteCommand>,
 ) -> Result<Restored, RestoreError> {
+    let dropped = unverified_header(backup)?.after.unwrap_or_default();
     let store = Store::open(dir, CACHE_BYTES, FILE_BYTES)?;
     store.skip_to(dropped)?;
-    let (header, reader) =
-        read(backup, |events| store.add_received(&events).map_err(RestoreError::from))?;
+    let (header, reader) = read(backup, |events| {
+        store.wait_for_room()?;
+        store.add(events).map_err(RestoreError::from)
+    })?;
     let restoration = RestorationId::new(Uuid::new_v4());
     old_level(reader.level())?;
     let from_revision = reader.tip().revision;
@@ -170,7 +180,7 @@ pub(super) fn fill(
     identity
         .store_history(&history)
         .map_err(|source| RestoreError::Io { path: dir.to_owned(), source })?;
-    Ok(Restored { backup: header, restoration, revision: state.tip().revision })
+    Ok(Restored { backup: header, restoration, revision: state.tip().revision, state })
 }
 
 fn now() -> Timestamp {

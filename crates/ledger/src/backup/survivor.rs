@@ -97,7 +97,6 @@ impl Survivor {
             || OpenError::Config { reason: format!("member {} was removed or retired", self.id) };
         let (id, MemberAddress { address }) = own.ok_or_else(removed)?;
         let unapplied = self.export(backup).await?;
-        let dropped = super::verify(backup)?.after.unwrap_or_default();
         let dir = self.dir.clone();
         let failed = |source| RestoreError::Io { path: dir.clone(), source };
         let building = dir.join(RECOVERING);
@@ -106,7 +105,7 @@ impl Survivor {
         }
         fs::create_dir(&building).map_err(failed)?;
         let restored =
-            fill(backup, dropped, &building, SoleMember { id, address: &address }, actor, changes);
+            fill(backup, &building, SoleMember { id, address: &address }, actor, changes);
         if restored.is_err() {
             fs::remove_dir_all(&building).and_then(|()| fs::remove_file(backup)).map_err(failed)?;
         }

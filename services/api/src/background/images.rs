@@ -1,21 +1,24 @@
 //! The leader's maintenance of the image caches: peers, pins, names, digests, evictions and copies.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::site::SiteCommand;
-use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1::image_maintenance_service_client::ImageMaintenanceServiceClient;
 use bessemer_proto::{message, v1};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 
 use crate::handlers::api::Api;
 use crate::handlers::site::inventory::{Inventory, Transfer};
 use crate::upstream::image_caches::ImageCaches;
 
 const INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often the caches are asked while one of them computes a digest that a node lacks.
+const DIGEST_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A cache that restarts within this time causes no copies.
 const GRACE: Duration = Duration::from_secs(30);
@@ -33,6 +36,8 @@ struct Maintenance {
     /// The copies that the previous round found missing. Caches make the first ones themselves.
     missing: Vec<Transfer>,
     failed_at: HashMap<Transfer, Instant>,
+    /// The images and algorithms whose digests a cache is still computing.
+    digests: BTreeSet<(String, String)>,
     /// At most one batch of copies, which returns those that failed.
     copying: JoinSet<Vec<Transfer>>,
 }
@@ -46,7 +51,7 @@ pub(crate) async fn run(api: Arc<Api>) {
             if !api.image_caches().all.is_empty() && api.ledger.catch_up().await.is_ok() {
                 maintenance.round(&api).await;
             }
-            sleep(INTERVAL).await;
+            maintenance.await_digests(&api, Instant::now() + INTERVAL).await;
         }
     }
 }
@@ -62,7 +67,8 @@ impl Maintenance {
             tracing::warn!(%error, "cannot record image names and pins");
         }
 
-        record_digests(api, &inventory).await;
+        self.digests = api.ledger.state().images_without_digest();
+        self.record_digests(api, &inventory).await;
         self.down_since.retain(|url, _| inventory.errors.contains_key(url));
         for url in inventory.errors.keys() {
             self.down_since.entry(url.clone()).or_insert_with(Instant::now);
@@ -78,19 +84,33 @@ impl Maintenance {
             self.copying.spawn(copy(caches, due));
         }
     }
-}
 
-/// Records the raw digests that caches have computed after a deployment got its image.
-async fn record_digests(api: &Api, inventory: &Inventory) {
-    let images = || inventory.caches.values().flat_map(|cache| &cache.images);
-    for (image, algorithm) in api.ledger.look(State::images_without_digest) {
-        let found = images().find(|it| {
-            it.id == image && it.raw_hash_algo == algorithm && !it.raw_hash_value.is_empty()
-        });
-        let Some(digest) = found.map(|it| it.raw_hash_value.clone()) else { continue };
-        let command = CommandBody::RecordImageDigest { image, algorithm, digest };
-        if let Err(error) = api.submit(api.own_caller(), command).await {
-            tracing::warn!(%error, "cannot record an image's digest");
+    /// Waits until `end`, and meanwhile records each digest as soon as a cache has it.
+    async fn await_digests(&mut self, api: &Api, end: Instant) {
+        while !self.digests.is_empty() && Instant::now() + DIGEST_INTERVAL < end {
+            sleep(DIGEST_INTERVAL).await;
+            let inventory = Inventory::collect(&api.image_caches(), None).await;
+            self.record_digests(api, &inventory).await;
+        }
+        sleep_until(end.into()).await;
+    }
+
+    /// Records the raw digests that caches have computed after a deployment got its image.
+    async fn record_digests(&mut self, api: &Api, inventory: &Inventory) {
+        for (image, algorithm) in std::mem::take(&mut self.digests) {
+            let cached = inventory.caches.values().flat_map(|cache| &cache.images);
+            let copies = cached.filter(|it| it.id == image && it.raw_hash_algo == algorithm);
+            // A copy that has the digest sorts after those that lack it.
+            match copies.map(|it| it.raw_hash_value.clone()).max() {
+                None => {}
+                Some(digest) if digest.is_empty() => drop(self.digests.insert((image, algorithm))),
+                Some(digest) => {
+                    let command = CommandBody::RecordImageDigest { image, algorithm, digest };
+                    if let Err(error) = api.submit(api.own_caller(), command).await {
+                        tracing::warn!(%error, "cannot record an image's digest");
+                    }
+                }
+            }
         }
     }
 }
