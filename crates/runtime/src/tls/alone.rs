@@ -7,7 +7,6 @@ use std::sync::Arc;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::verify_tls13_signature_with_raw_key;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
@@ -88,7 +87,7 @@ struct OneOfThese {
 /// # Errors
 /// If `pem` has no certificate.
 pub fn trusting(pem: &[u8]) -> Result<ClientConfig, Error> {
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let certificates = super::pem::certificates(pem);
     let certificates = certificates
         .ok()
         .filter(|found| !found.is_empty())

@@ -9,8 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
@@ -222,7 +221,7 @@ fn certified(
     key: &[u8],
 ) -> Result<CertifiedKey, PemError> {
     let chain = certificates(certificate_file, certificate)?;
-    let key = PrivateKeyDer::from_pem_slice(key)
+    let key = super::pem::key(key)
         .map_err(|error| PemError::NoKey { path: key_file.to_path_buf(), error })?;
     CertifiedKey::from_der(chain, key, &provider()).map_err(|error| PemError::Mismatch {
         certificate: certificate_file.into(),
@@ -232,7 +231,7 @@ fn certified(
 }
 
 fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let read = super::pem::certificates(pem);
     match read {
         Ok(chain) if chain.is_empty() => Err(PemError::NoCertificate { path: path.to_path_buf() }),
         Ok(chain) => Ok(chain),

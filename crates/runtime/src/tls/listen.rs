@@ -13,8 +13,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -118,10 +117,8 @@ impl Listener {
     /// # Errors
     /// When the certificate or the key cannot be used.
     pub fn for_devices(tcp: TcpListener, certificates: &[u8], key: &[u8]) -> io::Result<Self> {
-        let chain = CertificateDer::pem_slice_iter(certificates)
-            .collect::<Result<_, _>>()
-            .map_err(io::Error::other)?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(io::Error::other)?;
+        let chain = super::pem::certificates(certificates).map_err(io::Error::other)?;
+        let key = super::pem::key(key).map_err(io::Error::other)?;
         let config = ServerConfig::builder_with_provider(super::provider().into())
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))

@@ -11,6 +11,7 @@ mod dial;
 mod files;
 mod listen;
 mod notice;
+mod pem;
 mod places;
 mod public;
 mod trust;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
@@ -27,7 +26,7 @@ struct Public {
 /// # Errors
 /// If `pem` is malformed, or there is no certificate at all.
 pub fn public_verifier(pem: &[u8]) -> Result<Arc<dyn ServerCertVerifier>, Error> {
-    let listed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let listed = super::pem::certificates(pem);
     let listed = listed
         .ok()
         .filter(|listed| !listed.is_empty() || pem.trim_ascii().is_empty())
@@ -125,7 +124,7 @@ mod tests {
             let verifier = public_verifier(&pem).unwrap();
             let accepts = |pem: &[u8], name: &str, days: u64| {
                 let at = Duration::from_secs(UnixTime::now().as_secs() + days * 86_400);
-                let shown = CertificateDer::from_pem_slice(pem).unwrap();
+                let shown = crate::tls::pem::certificates(pem).unwrap().remove(0);
                 let name = name.try_into().unwrap();
                 verifier
                     .verify_server_cert(&shown, &[], &name, &[], UnixTime::since_unix_epoch(at))
