@@ -83,6 +83,9 @@ pub struct Membership {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Member {
+    /// It stays the system's allocation after it has moved to a spare.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allocation: Option<AllocationId>,
     /// The allocation's name.
     pub host_name: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -80,6 +80,9 @@ pub struct Allocation {
     /// Its expiry, until its node is deployed for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiry: Option<Expiry>,
+    /// The node that it had before its last replacement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_from: Option<NodeId>,
 }
 
 /// The result of an allocation. It is decided together with the request, so it is never pending.

@@ -6,6 +6,7 @@ use super::{
     Alert, BMC, PARTS, PartCounts, Severity, TEST, bmc_message, check_message, check_source,
 };
 use crate::disk::survey::Source;
+use crate::firmware::FirmwareStep;
 use crate::identity::MachineHealth;
 use crate::inspection::Inventory;
 use crate::machine::decide::decision::Decision;
@@ -171,13 +172,21 @@ pub(crate) fn step_completed(
         (_, StepResult::Agent(inventory)) => {
             counts(inventory).map(|found| parts_counted(state, node, found)).unwrap_or_default()
         }
+        // A lessee can order an inspection, but cannot accept a loss.
+        (_, StepResult::Inspected(inspected))
+            if !node.spec.lessee.is_empty() && !node.machine.alerts.contains_key(PARTS) =>
+        {
+            let found = counts(&inspected.inventory);
+            found.map(|found| parts_counted(state, node, found)).unwrap_or_default()
+        }
         (_, StepResult::Inspected(inspected)) => {
             let cleared = change(state, node, PARTS, None, None);
             expect(counts(&inspected.inventory)).into_iter().chain(cleared).collect()
         }
         // A setting can turn off processors, memory or a card, so the next agent counts them anew.
         (Step::Firmware(_), StepResult::Firmware { firmware, .. })
-            if state.is_new_firmware(node.id, firmware)
+            if changes_bios(node)
+                && state.is_new_firmware(node.id, firmware)
                 && !node.machine.alerts.contains_key(PARTS) =>
         {
             Vec::from_iter(expect(expected.map(PartCounts::fixed)))
@@ -185,6 +194,13 @@ pub(crate) fn step_completed(
         (Step::Plugin(_), _) => Vec::from_iter(change(state, node, &test_of(step), None, None)),
         _ => Vec::new(),
     }
+}
+
+/// Whether the node's plan has a BIOS step, which can take effect with the restart for an image.
+fn changes_bios(node: &Node) -> bool {
+    use FirmwareStep::{ApplyBiosConfiguration, ResetBios};
+    let mut steps = node.plan.iter().flat_map(|plan| &plan.steps);
+    steps.any(|it| matches!(it.step, Step::Firmware(ApplyBiosConfiguration(_) | ResetBios)))
 }
 
 /// The alert for a test that has run and failed. A step that could not run says nothing.

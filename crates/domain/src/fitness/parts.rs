@@ -50,7 +50,7 @@ impl PartCounts {
         })
     }
 
-    /// Only the parts that no BIOS setting or firmware image changes.
+    /// Only the parts that no BIOS setting changes.
     pub(super) fn fixed(&self) -> Self {
         Self {
             gpus: self.gpus.clone(),

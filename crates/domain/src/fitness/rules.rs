@@ -1,10 +1,11 @@
 //! Which nodes are fit and on offer.
 
-use super::Availability;
+use super::{Availability, PartCounts};
 use crate::machine::State;
 use crate::model::Timestamp;
 use crate::model::ids::NodeId;
 use crate::node::Node;
+use crate::plan::PlanKind;
 use crate::site::settings::EXCLUDE_CRITICAL;
 
 impl State {
@@ -16,6 +17,23 @@ impl State {
         (self.site.setting(EXCLUDE_CRITICAL) == Some(true)).then_some(source)
     }
 
+    /// The loss that keeps the node's running plan from installing a first system. An order that was
+    /// given despite a critical alert goes on, and so does a rebuild.
+    #[must_use]
+    pub fn loss_before_deployment(&self, node: &Node, found: &PartCounts) -> Option<String> {
+        let is_first = node.plan.as_ref()?.kind == PlanKind::Deploy && self.system(node).is_none();
+        if !is_first
+            || node.critical_source().is_some()
+            || self.site.setting(EXCLUDE_CRITICAL) != Some(true)
+        {
+            return None;
+        }
+        let expected = self.parts(node.id).fitness.expected.as_deref()?;
+        expected
+            .lacking(found)
+            .filter(|_| expected.is_from_python_agent == found.is_from_python_agent)
+    }
+
     /// Where the node stands.
     #[must_use]
     pub fn availability(&self, node: &Node) -> Availability {
@@ -23,6 +41,7 @@ impl State {
             self.is_held(node.id)
                 || self.duplicate(node.id).is_some()
                 || self.is_observe_only(&node.spec)
+                || self.awaits_cleaning_for_lessee(node)
         };
         if self.unfit_by(node).is_some() {
             Availability::Unfit

@@ -509,4 +509,7 @@ reasons! {
     /// The container lacks the label or the program of bootc. The disk is unchanged.
     ContainerNotBootable = "CONTAINER_NOT_BOOTABLE",
         "Build the container from a bootc base image.";
+    /// The agent has found that the machine has lost parts. The deployment has written nothing.
+    PartsMissing = "PARTS_MISSING",
+        "Use another node, or repair this one. To use the machine as it is, deploy it again by name.";
 }

@@ -44,7 +44,7 @@ impl State {
                 return displayed(node.allocation.map(|id| self.allocation_label(id)));
             }
             Field::Group => {
-                let membership = node.allocation.and_then(|id| self.membership(id));
+                let membership = self.place_in_group(node).and_then(|it| it.membership.as_ref());
                 return displayed(membership.map(|membership| &membership.group));
             }
             Field::Availability => self.availability(node).as_str(),

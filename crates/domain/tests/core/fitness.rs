@@ -148,6 +148,51 @@ fn bios_step_may_turn_off_processors_and_memory_but_no_gpu() {
 }
 
 #[test]
+fn other_firmware_step_accepts_no_loss() {
+    let mut world = fleet("a");
+    clean(&mut world, server(8, 2048, 128));
+    world.verb(Action::Manage).unwrap();
+    world
+        .verb(Action::Clean(vec![Step::asked_for(requested("management.reset_idrac", 50))]))
+        .unwrap();
+    world.settle();
+    world.verb(Action::Provide).unwrap();
+    check_fitness(&mut world, &server(8, 1024, 128), MachineHealth::Ok);
+    assert_eq!(sources(&world), ["parts"]);
+}
+
+#[test]
+fn inspection_of_a_leased_node_accepts_no_loss() {
+    let mut world = fleet("a");
+    clean(&mut world, server(8, 2048, 128));
+    allocate(&mut world, 1, "owner:red");
+    world.verb(Action::Manage).unwrap();
+    world.verb(Action::Inspect).unwrap();
+    let (changes, ports) = Default::default();
+    let inspected = Inspected { inventory: server(7, 2048, 128), changes, ports, firmware: None };
+    complete(&mut world, Step::PrepareInspection, StepResult::Inspected(Box::new(inspected)));
+    assert_eq!(sources(&world), ["parts"]);
+}
+
+#[test]
+fn loss_stops_a_first_deployment_but_no_rebuild_and_no_order_that_knew_of_it() {
+    let stops = |world: &World| {
+        let found = PartCounts::of(&server(7, 2048, 128), false).unwrap();
+        world.state.loss_before_deployment(world.node(), &found).is_some()
+    };
+    for (gpus, is_stopped) in [(8, true), (7, false)] {
+        let mut world = fleet("a");
+        clean(&mut world, server(8, 2048, 128));
+        clean(&mut world, server(gpus, 2048, 128));
+        world.verb(Action::Deploy(deployment().into())).unwrap();
+        assert_eq!(stops(&world), is_stopped);
+        world.settle();
+        world.verb(Action::Rebuild(deployment().into())).unwrap();
+        assert!(!stops(&world));
+    }
+}
+
+#[test]
 fn end_of_a_cleaning_records_the_check_and_the_cause_of_a_bad_health() {
     let world = scenario();
     assert_eq!(sources(&world), ["bmc", "dcgm"]);

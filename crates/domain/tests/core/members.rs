@@ -3,6 +3,7 @@
 use bessemer_domain::fitness::Severity;
 use bessemer_domain::model::ids::AllocationId;
 use bessemer_domain::network::port::PortSpec;
+use bessemer_domain::order::queries::warnings::of_order;
 use bessemer_domain::order::{Action, DeployOrder};
 use bessemer_domain::plan::{Step, StepReport, StepResult};
 use bessemer_domain::rollout::RolloutOptions;
@@ -119,6 +120,12 @@ fn replaced_node_keeps_its_system_lease_and_address_until_it_is_undeployed() {
     run(&mut world, Action::Deploy(deployment().into()));
     replace(&mut world, 1).unwrap();
     assert!(world.node().deployment.is_some() && world.node().spec.lessee == "red");
+    run(&mut world, Action::Rebuild(deployment().into()));
+    assert_eq!(world.node().host_name(), "job-1");
+    assert_eq!(world.state.values_of(&"group".parse().unwrap(), world.node()), ["job"]);
+    let spare = world.state.node(node(2)).unwrap();
+    let warnings = of_order(&world.state, spare, &Action::Deploy(deployment().into()));
+    assert!(warnings.concat().contains("node a still has a system with the address 10.1.0.2"));
     assert!(replace(&mut world, 2).unwrap_err().to_string().contains("leaves 0"));
     run(&mut world, Action::Undeploy);
     assert_eq!(world.node().spec.lessee, "");

@@ -50,6 +50,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
         plugin::add_agent_steps(context, job, &session, &node).await?;
     }
     let inventory = disks::inventory(context, job, session.clone()).await?;
+    Box::pin(super::fitness::before_write(context, job, &session, &inventory)).await?;
     Box::pin(vacancy::check_disks(context, job, &session)).await?;
     Box::pin(before_erase::check(context, job, &session, &inventory)).await?;
     super::playbook::clean::add_steps(context, job, &node).await?;

@@ -169,10 +169,10 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         Step::InspectOutOfBand => inspection::out_of_band(context, job).await,
         Step::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
         Step::TearDownCleaning => {
-            Box::pin(survey::before_power_off(context, job, resume)).await?;
+            let inventory = Box::pin(survey::before_power_off(context, job, resume)).await?;
             Box::pin(firmware::read_after_cleaning(context, job)).await?;
             agent_task::sync(context, job, resume).await?;
-            Box::pin(fitness::check(context, job)).await?;
+            Box::pin(fitness::check(context, job, inventory)).await?;
             standby::keep_or_power_off(context, job).await
         }
         Step::TearDownInspection => standby::keep_or_power_off(context, job).await,

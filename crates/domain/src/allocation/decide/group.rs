@@ -121,8 +121,9 @@ pub(crate) fn replace(
         others.retain(|node| node.id != old.id);
         placement = placement_beside(state, membership, &others)?;
     }
-    // The allocation of a named node may have no class.
-    let wanted = AllocationSpec { resource_class: old.spec.resource_class.clone(), ..spec.clone() };
+    // The allocation of a named node may have no class, and no other candidate.
+    let resource_class = old.spec.resource_class.clone();
+    let wanted = AllocationSpec { resource_class, candidate_nodes: Vec::new(), ..spec.clone() };
     let search = Search::new(state, &wanted, &placement, project.is_some())?;
     let search = search.with_port_for(membership.as_ref().and_then(|it| it.addresses.as_ref()));
     let spare = placement::choose(&search, &placement, &others, 1)?[0];

@@ -22,6 +22,7 @@ impl State {
                 failed_condition: failed_condition.clone(),
                 membership: None,
                 expiry: None,
+                moved_from: None,
             };
             self.allocations.insert(id, created);
         }
@@ -32,8 +33,9 @@ impl State {
             Event::AllocationGrouped { membership } => {
                 allocation.membership = Some((**membership).clone());
             }
-            Event::AllocationMoved { to, .. } => {
-                allocation.outcome = AllocationOutcome::Active(*to)
+            Event::AllocationMoved { from, to } => {
+                allocation.outcome = AllocationOutcome::Active(*to);
+                allocation.moved_from = Some(*from);
             }
             Event::AllocationExpiryChanged { expiry } => allocation.expiry = *expiry,
             Event::AllocationDeleted {} => {

@@ -1,8 +1,10 @@
 //! The name and the network that a deployment gets from its node's place in a group.
 
+use std::net::IpAddr;
+
 use serde_json::{Value, json};
 
-use crate::allocation::{AddressRange, Member};
+use crate::allocation::{AddressRange, Allocation, Member};
 use crate::deployment::DeploymentSpec;
 use crate::machine::State;
 use crate::model::Invalid;
@@ -13,10 +15,28 @@ use crate::node::Node;
 const BOND_OPTIONS: [&str; 3] = ["miimon", "xmit_hash_policy", "lacp_rate"];
 
 impl State {
+    /// The allocation that puts the node into a group: its own, or the one that has moved to a spare
+    /// while the node keeps that tenant's system.
+    pub(crate) fn place_in_group(&self, node: &Node) -> Option<&Allocation> {
+        if let Some(id) = node.allocation {
+            return self.allocation(id);
+        }
+        let moved = self.allocation(node.deployment.as_ref()?.member.as_ref()?.allocation?)?;
+        (moved.spec.owner.is_empty() || moved.spec.owner == node.spec.tenant()).then_some(moved)
+    }
+
+    /// The replaced node whose system has the address that this node is to get.
+    pub(crate) fn rival_for_address(&self, node: &Node) -> Option<(&Node, IpAddr)> {
+        let allocation = self.allocation(node.allocation?)?;
+        let old = self.node(allocation.moved_from?)?;
+        let address = old.deployment.as_ref()?.member.as_ref()?.address?;
+        (allocation.membership.as_ref()?.address == Some(address)).then_some((old, address))
+    }
+
     /// What the node's next deployment gets. A rebuild keeps the name of a system that was deployed
     /// as no member.
     pub(crate) fn member_of(&self, node: &Node) -> Option<Member> {
-        let allocation = self.allocation(node.allocation?)?;
+        let allocation = self.place_in_group(node)?;
         let membership = allocation.membership.as_ref()?;
         if node.deployment.as_ref().is_some_and(|it| it.member.is_none() && !node.is_staging()) {
             return None;
@@ -26,6 +46,7 @@ impl State {
         };
         let name = allocation.spec.name.as_ref().map(ToString::to_string);
         Some(Member {
+            allocation: Some(allocation.id),
             // A single allocation has its group's name, which is that of a job and not of a host.
             host_name: name.filter(|name| *name != membership.group),
             address: membership.address,

@@ -45,6 +45,12 @@ pub fn of_order(state: &State, node: &Node, action: &Action) -> Vec<String> {
     {
         warnings.push(format!("the node has a critical alert from `{source}`"));
     }
+    if let (Action::Deploy(_) | Action::ProvideAndDeploy(_), Some((old, address))) =
+        (action, state.rival_for_address(node))
+    {
+        let old = old.label();
+        warnings.push(format!("the replaced node {old} still has a system with the address {address}; undeploy it or power it off"));
+    }
     if let Action::Clean(steps) = action {
         warnings.extend(of_step_order(state, node, steps));
     }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::bmc::{ManagementChange, PowerState, PowerTarget};
 use crate::deployment::DeployInterface;
-use crate::fitness::{PARTS, TENANT};
+use crate::fitness::{Alert, PARTS, Severity, TENANT};
 use crate::machine::{CommandBody, State};
 use crate::model::ids::NodeId;
 use crate::model::{Cause, Invalid, RequestError};
@@ -155,12 +155,17 @@ fn check_relation(
     let as_user = |action| as_owner(action).and_then(|()| check_own_system(project, state, node));
     match body {
         CommandBody::CallBack { .. } => Ok(()),
-        CommandBody::SetAlert { source, .. } => {
+        CommandBody::SetAlert { source, alert, .. } => {
             if source != TENANT {
                 let action = format!("use another source than `{TENANT}` for an alert of");
                 check_owner(project, &action, node)?;
             }
-            match node.machine.alerts.get(source).and_then(|alert| alert.tenure.as_ref()) {
+            // An earlier tenant's warning must not keep this one from reporting a fault.
+            let is_replaceable = |present: &&Alert| {
+                source == TENANT && alert.is_some() && present.severity == Severity::Warning
+            };
+            let present = node.machine.alerts.get(source).filter(|it| !is_replaceable(it));
+            match present.and_then(|alert| alert.tenure.as_ref()) {
                 Some(tenure) if !tenure.admits(name) => {
                     let reason = "somebody else has raised it; an operator can clear it";
                     Err(denied(project, &format!("change the alert `{source}` of"), node, reason))

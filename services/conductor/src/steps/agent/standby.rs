@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bessemer_domain::agent::EarlyBoot;
+use bessemer_domain::fitness::PARTS;
 use bessemer_domain::identity::MachineFact;
 use bessemer_domain::node::Node;
 use bessemer_domain::plan::{Plan, Step, StepResult};
@@ -36,6 +37,8 @@ pub(crate) async fn keep_or_power_off(context: &Context, job: &Job) -> Result<St
     let node = node_of(context, job)?;
     let keeps = has_fast_track(context, &node)?
         && node.spec.retired.is_none()
+        // A part may return with the next boot.
+        && !node.machine.alerts.contains_key(PARTS)
         && !agent_task::follows_power_off(&node)
         && node.plan.as_ref().is_some_and(Plan::can_keep_agent);
     if keeps && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_ok() {

@@ -109,7 +109,7 @@ pub(crate) async fn exact_hints(
 ) -> Result<Hints, Failure> {
     let mut survey = match session.kind.is_own() {
         // A plug-in may have changed the disks since the boot.
-        true => view::refresh(context, job, session, None).await?.survey,
+        true => view::refresh(context, job, session, None).await?.0.survey,
         false => Survey::from_inventory(&session.inventory),
     };
     let Work { root, others, .. } = read(context, job, disk::queries::work)?;

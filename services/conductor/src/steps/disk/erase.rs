@@ -95,7 +95,7 @@ async fn conclude(
     let is_stale = read(context, job, |state, node| state.survey(node.id).is_none())?;
     // A disk may have come back since the boot.
     if session.kind.is_own() && (is_stale || !known.missing.is_empty()) {
-        let later = view::refresh(context, job, &session, None).await?;
+        let (later, _) = view::refresh(context, job, &session, None).await?;
         if is_stale || later.missing.len() < known.missing.len() {
             known = later;
         }

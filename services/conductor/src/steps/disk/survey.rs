@@ -79,31 +79,32 @@ pub(crate) async fn record_for_python_agent(
     })??)
 }
 
-/// Records the disks as a cleaning leaves them.
+/// Records the disks as a cleaning leaves them. Returns the agent's inventory, if it was asked.
 pub(crate) async fn before_power_off(
     context: &Context,
     job: &Job,
     resume: bool,
-) -> Result<(), Failure> {
+) -> Result<Option<Inventory>, Failure> {
     let node = node_of(context, job)?;
     // Without a boot, the agent's kernel may still show the old volumes.
     let is_stale =
         read(context, job, |state, node| state.survey(node.id).is_none_or(|it| it.is_outdated))?;
     if resume || agent_task::follows_power_off(&node) || is_stale {
-        return Ok(());
+        return Ok(None);
     }
     let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
     if !session.kind.is_own() {
-        return Ok(());
+        return Ok(None);
     }
-    let mut survey = view::refresh(context, job, &session, None).await?.survey;
-    match protection::rules(context, job, &session, &mut survey).await {
-        Ok(rules) if view::erases(&node) => {
-            warn_of_uncleaned(context, job, &survey, &rules).await?;
-            read(context, job, |state, node| check_late_disks(state, node, &survey, &rules))?
-        }
-        Ok(_) | Err(_) => Ok(()),
+    let (known, inventory) = view::refresh(context, job, &session, None).await?;
+    let mut survey = known.survey;
+    if let Ok(rules) = protection::rules(context, job, &session, &mut survey).await
+        && view::erases(&node)
+    {
+        warn_of_uncleaned(context, job, &survey, &rules).await?;
+        read(context, job, |state, node| check_late_disks(state, node, &survey, &rules))??;
     }
+    Ok(Some(inventory))
 }
 
 /// Fails a cleaning that has missed a disk with contents, because that appeared too late.

@@ -163,10 +163,11 @@ pub(crate) async fn refresh(
     job: &Job,
     session: &Session,
     wanted: Option<&Wanted>,
-) -> Result<KnownDisks, Failure> {
-    let (known, _) = Box::pin(take(context, &job.with_suffix("-survey"), session, wanted)).await?;
+) -> Result<(KnownDisks, Inventory), Failure> {
+    let (known, inventory) =
+        Box::pin(take(context, &job.with_suffix("-survey"), session, wanted)).await?;
     record(context, job, &known, Vec::new()).await?;
-    Ok(known)
+    Ok((known, inventory))
 }
 
 pub(crate) async fn record(
