@@ -122,6 +122,12 @@ impl HardwareError {
         matches!(self, Self::Bmc { reaction: Some(Reaction::RejectsLogin), retryable: false, .. })
     }
 
+    /// Whether the BMC has rejected a login that has worked before, which is tried again after a pause.
+    #[must_use]
+    pub const fn is_login_paused(&self) -> bool {
+        matches!(self, Self::Bmc { reaction: Some(Reaction::RejectsLogin), retryable: true, .. })
+    }
+
     /// Whether the BMC serves nothing until the account has a new password.
     #[must_use]
     pub fn demands_new_password(&self) -> bool {

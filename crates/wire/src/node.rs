@@ -87,6 +87,7 @@ fn spec_to_proto(spec: &NodeSpec, automatic_lessee: bool) -> v1::NodeSpec {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "it has one line for each field")]
 fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
     let target = node.power.request.as_ref().map(|request| request.target.state());
     let identity = node.identity();

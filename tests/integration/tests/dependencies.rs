@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use regex::Regex;
 use serde_json::Value;
@@ -269,7 +270,7 @@ const CORE_LAYERS: [&[&str]; 4] =
 /// `None` for types.
 fn core_layer(module: &[String]) -> Option<usize> {
     let top = module.first().filter(|name| ["machine", "process", "migrate"].contains(&&name[..]));
-    let name = top.or(module.get(1).filter(|name| *name != "machine"))?;
+    let name = top.or_else(|| module.get(1).filter(|name| *name != "machine"))?;
     CORE_LAYERS.iter().position(|names| names.contains(&name.as_str()))
 }
 
@@ -308,8 +309,10 @@ fn core_imports_run_one_way() {
             layers.insert((from, to));
         }
         // A subject's module is imported whole, and its layer is named where it is used.
-        let named = Regex::new(r"(?m)^[^/\n]*?\b(\w+)::(rules|decide|fold|queries)::").unwrap();
-        for found in named.captures_iter(text.split("\nmod tests {").next().unwrap()) {
+        static NAMED: LazyLock<Regex> = LazyLock::new(|| {
+            Regex::new(r"(?m)^[^/\n]*?\b(\w+)::(rules|decide|fold|queries)::").unwrap()
+        });
+        for found in NAMED.captures_iter(text.split("\nmod tests {").next().unwrap()) {
             let path = [found[1].to_owned(), found[2].to_owned()];
             assert!(core_layer(&path) <= core_layer(&module), "{module:?} must not use {path:?}");
         }

@@ -45,7 +45,7 @@ pub(super) async fn judge(
         .system
         .as_ref()
         .map(|it| &it.manifest_digest)
-        .or(running.and(Some(&status.manifest_digest)));
+        .or_else(|| running.and(Some(&status.manifest_digest)));
     let wanted = machine.request(&metadata.name).filter(|_| machine.usage == Usage::Free);
     let Some((system, wanted)) = system.zip(wanted) else { return Ok(Verdict::None) };
     // The digest does not cover a network that the deployment inherits from its host.

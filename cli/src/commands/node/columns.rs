@@ -127,6 +127,7 @@ fn staged_image(node: &Node) -> String {
     staged.map(|image| format!("{} on {}", image.source, image.device)).unwrap_or_default()
 }
 
+#[expect(clippy::too_many_lines, reason = "it has one line for each field")]
 fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
     let (spec, status) = (spec(node), status(node));
     let metadata = node.metadata.clone().unwrap_or_default();

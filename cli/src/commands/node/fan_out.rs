@@ -81,7 +81,7 @@ impl Verb {
             None => Ok(()),
             Some(SelectedNodes::One(node)) => {
                 let (node, goal) = ask(self.change.asked(node)).await?;
-                settle(session, node, &goal, &self.wait).await
+                Box::pin(settle(session, node, &goal, &self.wait)).await
             }
             Some(SelectedNodes::Many(nodes)) => {
                 let interval = poll_interval(nodes.names.len());

@@ -26,8 +26,9 @@ pub(crate) struct Row {
 pub(crate) enum BadRow {
     #[error("it has neither a serial number nor the MAC address of its BMC")]
     Empty,
-    #[error("`{0}` is not a MAC address")]
-    Mac(String),
+    /// Without the value, which is a password if the columns have shifted.
+    #[error("the value for its BMC's MAC address is not one, such as b0:7b:25:00:00:01")]
+    Mac,
 }
 
 impl Row {
@@ -36,8 +37,7 @@ impl Row {
         let mut take = |key| Some(super::node::text(&entry.as_object_mut()?.remove(key)?));
         let serial =
             take(SERIAL_KEY).filter(|serial| !SystemIdentity::new("", [serial]).serials.is_empty());
-        let mac =
-            take(MAC_KEY).map(|text| mac_address(&text).ok_or(BadRow::Mac(text))).transpose()?;
+        let mac = take(MAC_KEY).map(|text| mac_address(&text).ok_or(BadRow::Mac)).transpose()?;
         Some(Self { serial, mac }).filter(|row| *row != Self::default()).ok_or(BadRow::Empty)
     }
 }
@@ -88,6 +88,10 @@ pub(crate) enum NoMatch {
     SeveralBmcs(String),
     #[error("the BMC at {0} matches another row too; correct the table or the leases")]
     SeveralRows(String),
+    #[error(
+        "its MAC address leads to the BMC at {0}, which shows another serial number; correct the row or the leases"
+    )]
+    OtherSerial(String),
 }
 
 /// The match of each row.
@@ -117,17 +121,27 @@ pub(crate) fn find(rows: &[Row], bmcs: &[Bmc<'_>], leases: &Leases) -> Vec<Resul
     let mut row_counts = vec![0; bmcs.len()];
     all.iter().flatten().for_each(|found| row_counts[found.bmc] += 1);
     let address = |found: &Match| bmcs[found.bmc].address;
-    let only = |matches: Vec<Match>| match matches.as_slice() {
+    // Other labels are host names or free text.
+    let shows_serial = |found: &Match| {
+        bmcs[found.bmc]
+            .serial_numbers
+            .iter()
+            .any(|it| !it.is_empty() && it.chars().all(char::is_alphanumeric))
+    };
+    let only = |(row, matches): (&Row, Vec<Match>)| match matches.as_slice() {
         [] => Err(NoMatch::NotFound),
         [found] if row_counts[found.bmc] > 1 => {
             Err(NoMatch::SeveralRows(address(found).to_owned()))
+        }
+        [found] if row.serial.is_some() && !found.is_by_serial && shows_serial(found) => {
+            Err(NoMatch::OtherSerial(address(found).to_owned()))
         }
         [found] => Ok(*found),
         several => {
             Err(NoMatch::SeveralBmcs(Vec::from_iter(several.iter().map(address)).join(" and ")))
         }
     };
-    all.into_iter().map(only).collect()
+    rows.iter().zip(all).map(only).collect()
 }
 
 #[cfg(test)]
@@ -179,14 +193,16 @@ mod tests {
             Err(NoMatch::SeveralBmcs("10.0.0.7 and 10.0.0.8".to_owned())),
         ];
         assert_eq!(find(&rows, &bmcs, &leases), expected);
+        let other = row(json!({"serial_number": "ABC5", "bmc_mac": "3c:ec:ef:00:00:05"}));
+        assert_eq!(
+            find(&[other], &bmcs, &leases),
+            [Err(NoMatch::OtherSerial("10.0.0.6".to_owned()))]
+        );
     }
 
     #[test]
     fn placeholder_or_malformed_value_identifies_nothing() {
         assert_eq!(Row::take(&mut json!({"serial_number": "N/A"})), Err(BadRow::Empty));
-        assert_eq!(
-            Row::take(&mut json!({"bmc_mac": "3.12E+11"})),
-            Err(BadRow::Mac("3.12E+11".to_owned()))
-        );
+        assert_eq!(Row::take(&mut json!({"bmc_mac": "3.12E+11"})), Err(BadRow::Mac));
     }
 }

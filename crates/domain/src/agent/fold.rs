@@ -82,6 +82,7 @@ impl Agent {
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     const fn fold_kexec(&mut self, event: &Event) {
         match event {
             Event::KexecAdvanced { phase } => self.kexec = Some(*phase),
@@ -109,6 +110,7 @@ impl Agent {
         };
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) fn fold_binding(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         match change.event() {
             Event::AgentBound { token_digest } => {
@@ -195,6 +197,7 @@ fn fold_completed_step(node: &mut Node, result: &StepResult, change: &NodeChange
     }
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
 fn fold_idle_timeout(node: &mut Node, hold: Option<&Hold>, warnings: &mut Warnings, event: &Event) {
     let until = node.machine.idle.as_ref().map(|idle| idle.until);
     match event {

@@ -24,6 +24,7 @@ impl BootSettings {
     }
 
     /// Once the system is stopped, a reading may show a change by the plan itself.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) const fn follow(&mut self, event: &Event, is_stopped: bool) {
         match event {
             Event::BootModeChanged { mode, cause: BootChangeCause::Observed }
@@ -47,6 +48,7 @@ impl BootSettings {
     }
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
 pub(crate) fn fold_seen_boot(seen: &mut Option<SeenBoot>, event: &Event) {
     match event {
         Event::BootSeen { boot } => *seen = Some(*boot),

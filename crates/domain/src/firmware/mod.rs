@@ -253,6 +253,11 @@ impl Step {
         FirmwareStep::read(self.asked()?).ok()?
     }
 
+    /// Whether it [leaves the machine](FirmwareStep::leaves_machine) as it is.
+    pub(crate) fn is_only_for_bmc(&self) -> bool {
+        self.of_bmc().is_some_and(|step| step.leaves_machine())
+    }
+
     /// Whether it changes the BMC's password, at least if the BMC demands that.
     #[must_use]
     pub fn may_change_password(&self) -> bool {

@@ -199,8 +199,9 @@ pub(crate) fn step_completed(
 /// Whether the node's plan has a BIOS step, which can take effect with the restart for an image.
 fn changes_bios(node: &Node) -> bool {
     use FirmwareStep::{ApplyBiosConfiguration, ResetBios};
-    let mut steps = node.plan.iter().flat_map(|plan| &plan.steps);
-    steps.any(|it| matches!(it.step, Step::Firmware(ApplyBiosConfiguration(_) | ResetBios)))
+    let steps = node.plan.iter().flat_map(|plan| &plan.steps);
+    let mut read = steps.filter_map(|it| it.step.of_bmc());
+    read.any(|step| matches!(step, ApplyBiosConfiguration(_) | ResetBios))
 }
 
 /// The alert for a test that has run and failed. A step that could not run says nothing.

@@ -28,6 +28,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         if let Event::NodeUpdated { spec, .. } = change.event() {
             self.system.take_if(|_| BmcTarget::of(spec) != BmcTarget::of(&node.spec));

@@ -182,6 +182,7 @@ impl Condition {
     }
 
     /// The number of items among the values that pass the filter.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants are all treated alike")]
     fn count(&self, found: &[&Value]) -> usize {
         let items = found.iter().flat_map(|value| match value {
             Value::Array(items) => items.as_slice(),

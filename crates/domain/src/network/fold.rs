@@ -6,6 +6,7 @@ use crate::network::{Attachment, Move, NetworkUser, Placement};
 use crate::node::ProvisionState;
 use crate::tenant::{Item, Transfer};
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
 pub(crate) fn fold(attachment: &mut Attachment, change: &NodeChange<'_>) {
     match change.event() {
         Event::NetworkMoveStarted { change } => {

@@ -33,6 +33,7 @@ pub(crate) enum StepProgress {
 }
 
 impl Work {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         let at = change.at();
         match change.event() {
@@ -79,6 +80,7 @@ impl Work {
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     fn fold_step(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         let at = change.at();
         match change.event() {

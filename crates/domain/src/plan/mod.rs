@@ -430,8 +430,11 @@ impl Plan {
     /// workload, and one that is writing firmware must stay on.
     #[must_use]
     pub fn holds_machine(&self) -> bool {
-        let has_touched =
-            |it: &PlannedStep| it.status != StepStatus::Pending && it.step.touches_machine();
+        let has_touched = |it: &PlannedStep| {
+            it.status != StepStatus::Pending
+                && it.step.touches_machine()
+                && !it.step.is_only_for_bmc()
+        };
         self.occupies_machine()
             && self.steps.iter().any(has_touched)
             && !self.steps.iter().any(PlannedStep::writes_firmware)

@@ -49,6 +49,7 @@ impl Definition {
     ///
     /// # Errors
     /// If it is not valid for this setting.
+    #[expect(clippy::too_many_lines, reason = "it has one arm for each kind")]
     pub fn parse(&self, given: &str) -> Result<String, Invalid> {
         if given.len() > VALUE_BYTES_MAX {
             return Err(Invalid::new(

@@ -125,7 +125,7 @@ fn replaced_node_keeps_its_system_lease_and_address_until_it_is_undeployed() {
     assert_eq!(world.state.values_of(&"group".parse().unwrap(), world.node()), ["job"]);
     let spare = world.state.node(node(2)).unwrap();
     let warnings = of_order(&world.state, spare, &Action::Deploy(deployment().into()));
-    assert!(warnings.concat().contains("node a still has a system with the address 10.1.0.2"));
+    assert!(warnings.concat().contains("still has a system with the address 10.1.0.2"));
     assert!(replace(&mut world, 2).unwrap_err().to_string().contains("leaves 0"));
     run(&mut world, Action::Undeploy);
     assert_eq!(world.node().spec.lessee, "");

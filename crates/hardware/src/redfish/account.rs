@@ -108,11 +108,24 @@ pub(super) async fn change_password(
     let answer = answer?;
     service.log_out().await;
     if answer.status.is_success() {
-        return Ok(());
+        // A PATCH can succeed, and name the properties that it has not changed (DSP0266 7.6).
+        let notes =
+            answer.json()["Password@Message.ExtendedInfo"].as_array().cloned().unwrap_or_default();
+        let is_refusal = |note: &&Value| {
+            ["Severity", "MessageSeverity"]
+                .iter()
+                .any(|key| note[*key] == "Warning" || note[*key] == "Critical")
+        };
+        let Some(refusal) = notes.iter().find(is_refusal) else { return Ok(()) };
+        let [message, rule] =
+            ["Message", "Resolution"].map(|key| refusal[key].as_str().unwrap_or_default());
+        let text = answer.request.masked(&format!("{message} {rule}"));
+        return Err(answer.request.failed(text.trim_end(), false));
     }
     // The rule that the password has broken is often only in the resolution.
     let messages = messages(&answer);
     let resolutions = messages.iter().filter_map(|message| message["Resolution"].as_str());
+    let resolutions = resolutions.filter(|text| text.trim_end_matches('.') != "None");
     let rule = answer.request.masked(&Vec::from_iter(resolutions).join(" "));
     let text = format!("{} {rule}", answer.summary());
     Err(answer.request.failed(text.trim_end(), answer.refusal().is_retryable()))

@@ -143,6 +143,13 @@ impl Answer {
             && self.mentions(&["PasswordChangeRequired", DELL_DEFAULT_PASSWORD])
     }
 
+    /// Some iLO versions reject a login with 400.
+    pub(super) fn rejects_login(&self) -> bool {
+        self.status == StatusCode::UNAUTHORIZED
+            || (self.status == StatusCode::BAD_REQUEST
+                && self.mentions(&["UnauthorizedLoginAttempt"]))
+    }
+
     pub(super) fn refusal(&self) -> HardwareError {
         let status = self.status;
         let retryable = match status {
@@ -157,7 +164,7 @@ impl Answer {
             _ if self.demands_new_password() => {
                 " (the BMC demands a new password; `bessemer node enroll`, `manage` and the step management.rotate_password set one)".to_owned()
             }
-            StatusCode::UNAUTHORIZED => {
+            _ if self.rejects_login() => {
                 format!(" ({LOGIN_ADVICE}; {LOGIN_KEYS})")
             }
             _ if status.is_redirection() => {
@@ -170,7 +177,7 @@ impl Answer {
         };
         let reaction = match status {
             _ if self.demands_new_password() => Reaction::DemandsNewPassword,
-            StatusCode::UNAUTHORIZED => Reaction::RejectsLogin,
+            _ if self.rejects_login() => Reaction::RejectsLogin,
             other => Reaction::Status(other.as_u16()),
         };
         let status = self.status_and_target();

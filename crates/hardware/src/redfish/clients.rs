@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bessemer_runtime::tls::{pinning, trusting};
+use bessemer_runtime::tls::{pinning, trusting, trusting_system};
 use reqwest::Client;
 use reqwest::redirect::Policy;
 use serde_json::{Map, Value};
@@ -82,7 +82,11 @@ fn build(trust: &Trust, timeouts: Timeouts) -> Result<Client, HardwareError> {
         // The library would repeat a POST as a GET.
         .redirect(Policy::none());
     match trust {
-        Trust::System => client.build().map_err(|error| failed(Path::new("the system"), &error)),
+        Trust::System => {
+            let unusable = |error: &dyn std::error::Error| failed(Path::new("the system"), error);
+            let tls = trusting_system().map_err(|error| unusable(&error))?;
+            client.tls_backend_preconfigured(tls).build().map_err(|error| unusable(&error))
+        }
         Trust::Unverified => client
             .tls_danger_accept_invalid_certs(true)
             .tls_info(true)

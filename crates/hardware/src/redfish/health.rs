@@ -48,7 +48,7 @@ pub(super) async fn of_systems(
         for part in processors.iter().chain([baseboard]).filter(|part| !part.is_absent()) {
             if let Some(health) = overall(part).filter(|health| *health != Health::Ok) {
                 report.health = report.health.max(Some(health));
-                report.faulty_parts.push((part.id().to_owned(), health));
+                report.faulty_parts.push((part.id(), health));
             }
         }
     }

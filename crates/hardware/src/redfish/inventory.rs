@@ -50,7 +50,7 @@ pub(super) async fn modules(
 ) -> Result<Vec<Module>, HardwareError> {
     let module = |kind, part: &Resource, model| Module {
         kind,
-        slot: part.id().to_owned(),
+        slot: part.id(),
         model,
         serial: part.label("/SerialNumber"),
     };

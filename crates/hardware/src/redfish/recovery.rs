@@ -92,7 +92,7 @@ fn login_error(request: &Request, state: LoginState) -> HardwareError {
                  restarting, {keys}); the next login is in {} s",
                 left.as_secs()
             );
-            request.failed(text, true)
+            request.failed(text, true).after(Reaction::RejectsLogin)
         }
         LoginState::Rejected => request
             .failed(format!("401 Unauthorized ({LOGIN_ADVICE}; {keys})"), false)

@@ -212,7 +212,7 @@ impl Service {
         if answer.demands_new_password() {
             return Ok(Opened::Pass(Auth::Basic, None));
         }
-        if answer.status == StatusCode::UNAUTHORIZED {
+        if answer.rejects_login() {
             self.memory.lock().history.session_refusal = None;
             return Ok(Opened::Rejected(Box::new(answer)));
         }

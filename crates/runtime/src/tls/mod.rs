@@ -31,7 +31,7 @@ use self::files::Files;
 pub use self::files::Fingerprint;
 pub use self::listen::{Listener, Peer, Stream};
 pub use self::places::network_of;
-pub use self::public::{client_with, is_certificate_error, public_verifier};
+pub use self::public::{client_with, is_certificate_error, public_verifier, trusting_system};
 use self::trust::Servers;
 
 /// A process's TLS or plaintext transport. Clones share the certificates.

@@ -1,6 +1,6 @@
 //! Trust in servers outside the cluster: the system's authorities, and those of a file.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
@@ -33,6 +33,15 @@ pub fn public_verifier(pem: &[u8]) -> Result<Arc<dyn ServerCertVerifier>, Error>
         .ok_or_else(|| Error::General("it has no valid certificate in PEM format".to_owned()))?;
     let chains = Verifier::new_with_extra_roots(listed.clone(), provider().into())?;
     Ok(Arc::new(Public { chains, listed }))
+}
+
+/// TLS for a client that trusts the system's certificates. They are read once, because that is slow.
+///
+/// # Errors
+/// If the system has no certificate.
+pub fn trusting_system() -> Result<ClientConfig, Error> {
+    static VERIFIER: OnceLock<Result<Arc<dyn ServerCertVerifier>, Error>> = OnceLock::new();
+    client_with(VERIFIER.get_or_init(|| public_verifier(b"")).clone()?)
 }
 
 /// TLS for a client without a certificate.

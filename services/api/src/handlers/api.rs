@@ -153,7 +153,17 @@ impl Api {
     }
 
     /// The command as it enters the log: checked, and with its secrets sealed.
-    pub(super) fn sealed(&self, caller: Caller, mut body: CommandBody) -> Result<Command, Invalid> {
+    pub(super) fn sealed(&self, caller: Caller, body: CommandBody) -> Result<Command, Invalid> {
+        self.check_keeps_only_copy(&body)?;
+        self.sealed_with_tried_login(caller, body)
+    }
+
+    /// [`Self::sealed`] for an enrollment, which replaces a password only by one that has worked.
+    pub(super) fn sealed_with_tried_login(
+        &self,
+        caller: Caller,
+        mut body: CommandBody,
+    ) -> Result<Command, Invalid> {
         mask::check_no_login(&body)?;
         let stored = |id| self.ledger.look(|state| Some(Arc::clone(&state.node(id)?.spec)));
         bessemer_secrets::check_pull_secrets(&body, stored)?;

@@ -1,10 +1,11 @@
 //! Shows an admin the password of a node's BMC, and recovers one that a restore has lost.
 
-use bessemer_domain::bmc::login::Derivation;
-use bessemer_domain::node::{HardwareType, Node};
+use bessemer_domain::bmc::login::{Derivation, PASSWORD_KEY};
+use bessemer_domain::node::{HardwareType, Node, NodeSpec};
 use bessemer_domain::{CommandBody, Invalid, RequestError, State};
 use bessemer_proto::{message, v1};
 use bessemer_secrets::{Section, node_values, stored_password};
+use bessemer_wire::mask;
 
 use crate::handlers::api::{Api, Freshness};
 use crate::handlers::caller::{Caller, Requester};
@@ -85,6 +86,32 @@ impl Api {
         };
         let node = self.mutate(caller, &request.node, Freshness::Latest, body).await?;
         self.committed_node(requester, node)
+    }
+
+    /// Refuses to overwrite or remove a password that Bessemer has set, and that nobody has read.
+    pub(super) fn check_keeps_only_copy(&self, body: &CommandBody) -> Result<(), Invalid> {
+        let CommandBody::UpdateNode { node, changes, .. } = body else { return Ok(()) };
+        if !self.ledger.look(|state| state.login(*node).is_only_copy) {
+            return Ok(());
+        }
+        let state = self.ledger.state();
+        let Some(node) = state.node(*node) else { return Ok(()) };
+        let mut spec = NodeSpec::clone(&node.spec);
+        changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
+        let (old, new) =
+            (node.spec.driver_info.get(PASSWORD_KEY), spec.driver_info.get(PASSWORD_KEY));
+        let Ok(password) = stored_password(self.keys.as_ref(), node) else { return Ok(()) };
+        let login = state.login(node.id);
+        let is_kept = new == old || new.is_some_and(|new| *new == password || new == mask::MASK);
+        if is_kept || !(login.is_rotated(&password) || login.doubt.is_some()) {
+            return Ok(());
+        }
+        let reason = format!(
+            "would replace the only copy of a password that Bessemer has set. Leave it out, or have an \
+             admin read that password first, with `bessemer node password {}`",
+            node.label()
+        );
+        Err(Invalid::new("driver_info.redfish_password", mask::MASK, reason))
     }
 
     /// The node's password, if Bessemer has set it.

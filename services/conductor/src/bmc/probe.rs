@@ -52,7 +52,7 @@ async fn read(
         let pinned = with(
             redfish,
             "redfish_verify_ca",
-            trust.map_or(false.into(), |pin| pin.as_str().into()),
+            trust.map_or(serde_json::Value::Bool(false), |pin| pin.as_str().into()),
         )?;
         let labels = pinned.labels().await.unwrap_or_default();
         response.serial_numbers = labels.serial_numbers;

@@ -5,42 +5,71 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use bessemer_domain::bmc::login::ATTEMPT_PERIOD;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::node::Node;
+use bessemer_domain::node::{Node, NodeSpec};
 use bessemer_hardware::HardwareError;
 
 /// After this time the login is tried again, since it may have been repaired in the BMC.
 const RETRY_AFTER: Duration = Duration::from_secs(3600);
 
-/// The node's version, the time, and the error.
-type Rejection = (u64, Instant, Arc<HardwareError>);
+/// The pauses after a BMC has first and again rejected a login that has worked before. The first
+/// covers its restart, and after the second it has forgotten both failures.
+const PAUSES: [Duration; 2] = [Duration::from_secs(30), ATTEMPT_PERIOD];
+
+#[derive(Debug)]
+struct Rejection {
+    /// The polls in a row that have met a rejection.
+    count: usize,
+    version: u64,
+    spec: Arc<NodeSpec>,
+    at: Instant,
+    error: Arc<HardwareError>,
+}
+
+impl Rejection {
+    /// A final rejection is tried again after any change of the node, and another after a new login.
+    fn holds(&self, node: &Node) -> bool {
+        if self.error.is_login_rejected() {
+            return self.version == node.version && self.at.elapsed() < RETRY_AFTER;
+        }
+        self.spec.driver_info == node.spec.driver_info
+            && self.at.elapsed() < PAUSES[self.count.min(PAUSES.len()) - 1]
+    }
+}
 
 /// The nodes whose login was rejected.
 #[derive(Debug, Default)]
 pub(crate) struct RejectedLogins(Mutex<HashMap<NodeId, Rejection>>);
 
 impl RejectedLogins {
-    /// Runs `poll`, unless the node's login was rejected recently and the node has not changed
-    /// since.
+    /// Runs `poll`, unless the node's login was rejected recently.
     pub(crate) async fn guard<T>(
         &self,
         node: &Node,
         poll: impl Future<Output = Result<T, HardwareError>>,
     ) -> Result<T, Arc<HardwareError>> {
-        if let Some((_, _, error)) = self
-            .lock()
-            .get(&node.id)
-            .filter(|(version, at, _)| *version == node.version && at.elapsed() < RETRY_AFTER)
-        {
-            return Err(Arc::clone(error));
-        }
-        poll.await.map_err(Arc::new).inspect_err(|error| {
-            if error.is_login_rejected() {
-                let mut rejections = self.lock();
-                rejections.retain(|_, (_, at, _)| at.elapsed() < RETRY_AFTER);
-                rejections.insert(node.id, (node.version, Instant::now(), Arc::clone(error)));
+        let count = match self.lock().get(&node.id) {
+            Some(rejection) if rejection.holds(node) => return Err(Arc::clone(&rejection.error)),
+            Some(rejection) if rejection.spec.driver_info == node.spec.driver_info => {
+                rejection.count + 1
             }
-        })
+            Some(_) | None => 1,
+        };
+        let result = poll.await.map_err(Arc::new);
+        let mut rejections = self.lock();
+        match &result {
+            Ok(_) => drop(rejections.remove(&node.id)),
+            Err(error) if error.is_login_rejected() || error.is_login_paused() => {
+                rejections.retain(|_, rejection| rejection.at.elapsed() < RETRY_AFTER);
+                let (version, spec, error) =
+                    (node.version, Arc::clone(&node.spec), Arc::clone(error));
+                rejections
+                    .insert(node.id, Rejection { count, version, spec, at: Instant::now(), error });
+            }
+            Err(_) => {}
+        }
+        result
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, Rejection>> {

@@ -192,6 +192,12 @@ async fn restored_site_finds_later_passwords_without_a_third_failure() {
     }
     assert_eq!(rack.bmcs()[2].service().account.failures, 2);
     rack.fails("node password node-sn2 --recover 2", "could lock").await;
+    let (address, file) = (&rack.bmcs()[2].address, rack.file("password", "secret"));
+    rack.fails(
+        &format!("node enroll {address} --username admin --password-file {file} --yes"),
+        "could lock",
+    )
+    .await;
     rack.succeeds("node password node-sn2 --recover 3 --force").await;
     rack.assert_login(2, 2).await;
     rack.rotate("node-sn2").await;
@@ -202,6 +208,8 @@ async fn restored_site_finds_later_passwords_without_a_third_failure() {
 async fn refused_password_leaves_the_old_one_and_quotes_the_rule() {
     let rack = Rack::start(1, 1).await;
     rack.enroll().await;
+    rack.succeeds("node power on node-sn0 --wait").await;
+    let mut switched = rack.simulator.switched();
     rack.bmcs()[0].service().account.required_character = Some('!');
     let error = rack
         .fails(
@@ -211,6 +219,8 @@ async fn refused_password_leaves_the_old_one_and_quotes_the_rule() {
         .await;
     assert!(error.contains("the old one stays in use") && error.contains("for ******"), "{error}");
     assert!(rack.bmcs()[0].service().account.rejected.is_empty());
+    let status = rack.cluster.node("node-sn0").await.unwrap().status.unwrap();
+    assert!(status.target_power_state == 0 && switched.try_recv().is_err(), "{status:?}");
     rack.assert_login(0, 0).await;
 }
 
@@ -253,7 +263,13 @@ async fn vendors_table_enrolls_a_new_rack_and_sends_each_password_only_to_its_bm
         "spec": {"driver": "redfish", "driver_info": info, "retired": true}});
     rack.succeeds(&format!("apply -f {} --yes", rack.file("sn0.json", &manifest.to_string())))
         .await;
-    rack.fails("node delete node-sn0", "bessemer node password node-sn0").await;
+    for change in [
+        "delete node-sn0",
+        "set node-sn0 --driver-info redfish_password=factory-0",
+        "set node-sn0 --unset driver_info.redfish_password",
+    ] {
+        rack.fails(&format!("node {change}"), "bessemer node password node-sn0").await;
+    }
     for number in 0..3 {
         rack.assert_login(number, number).await;
     }
@@ -272,6 +288,25 @@ async fn bmcs_that_exchange_their_addresses_keep_their_nodes() {
     assert_eq!(rack.succeeds("node list -o name").await, "node-sn0\nnode-sn1\n");
     rack.succeeds("node power on node-sn0 --wait").await;
     assert_eq!([0, 1].map(|bmc| rack.bmcs()[bmc].shows(SYSTEM, "/PowerState")), ["Off", "On"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reset_bmc_at_a_new_address_keeps_its_node() {
+    let rack = Rack::start(1, 2).await;
+    let file = rack.file("password", "secret");
+    let enroll = |bmc: usize| {
+        let address = &rack.bmcs()[bmc].address;
+        format!("node enroll {address} --username admin --password-file {file} --yes")
+    };
+    rack.succeeds(&enroll(0)).await;
+    become_machine(&rack.bmcs()[0], 1);
+    become_machine(&rack.bmcs()[1], 0);
+    rack.bmcs()[1].service().account.must_change = true;
+    rack.succeeds(&enroll(1)).await;
+    assert_eq!(rack.succeeds("node list -o name").await, "node-sn0\n");
+    rack.fails("node delete node-sn0", "only copy").await;
+    rack.assert_login(0, 1).await;
+    assert_eq!(rack.changes(), [0, 1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

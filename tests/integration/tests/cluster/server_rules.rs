@@ -104,7 +104,8 @@ async fn provide_and_deploy_erases_only_for_a_deployment_that_can_work() {
     let (site, client, tableless) = site().await;
     let run = async |deployment| {
         let node = client.provide_and_deploy_node(request(deployment)).await.unwrap();
-        client.wait_for(node, &Goal::State("active"), WaitOptions::default(), |_| {}).await
+        Box::pin(client.wait_for(node, &Goal::State("active"), WaitOptions::default(), |_| {}))
+            .await
     };
     let second = site.file(0, "b.img");
     fs::File::create(&second).unwrap().set_len(1 << 20).unwrap();

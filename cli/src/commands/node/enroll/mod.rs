@@ -11,8 +11,8 @@ use bessemer_client::Goal;
 use bessemer_domain::node::HardwareType;
 use bessemer_proto::message;
 use bessemer_proto::v1::{
-    CreateNodeRequest, EnrollMachinesRequest, EnrolledMachine, GetNodeRequest, Node, NodeSpec,
-    PortSpec, ProbeBmcRequest, ProbeBmcResponse,
+    CreateNodeRequest, EnrollMachinesRequest, EnrolledMachine, GetNodeRequest, NodeSpec, PortSpec,
+    ProbeBmcRequest, ProbeBmcResponse,
 };
 use futures::{StreamExt, stream};
 use tokio::sync::Semaphore;
@@ -152,43 +152,17 @@ pub(super) struct Entry {
     pub(super) serial: Option<String>,
 }
 
-/// Enrolls the machines behind BMCs, and starts `manage`. A BMC that demands a new password is read
-/// again once it has one.
+/// Enrolls the machines behind BMCs, and starts `manage`.
 pub(super) async fn discover(
     session: &Session,
     entries: Vec<Entry>,
     failures: &mut Vec<(String, Failure)>,
 ) -> Result<Vec<EnrolledMachine>, Failure> {
-    let mut found = send(session, &Vec::from_iter(&entries)).await?;
-    let is_waiting =
-        |machine: &EnrolledMachine| machine.demands_new_password && machine.error.is_empty();
-    let waiting = Vec::from_iter(found.extract_if(.., |(_, machine)| is_waiting(machine)));
-    let mut again = Vec::new();
-    for (entry, machine) in waiting {
-        eprintln!("{}: the BMC demands a new password, and gets one", escaped(&entry.label));
-        let request = GetNodeRequest { node: machine.node_id.clone(), ..Default::default() };
-        let node = session.client.get_node(request).await?;
-        let goal = Goal::State("manageable");
-        // `manage` also fails after the change, if the BMC has several systems.
-        let managed =
-            follow(session, node, &goal, Default::default(), poll_interval(1), &|_: &Node| {})
-                .await;
-        again.push((entry, machine, managed.err()));
-    }
-    let changed = send(session, &Vec::from_iter(again.iter().map(|it| it.0))).await?;
-    for (entry, first, mut failure) in again {
-        for (_, machine) in changed.iter().filter(|(other, _)| std::ptr::eq(*other, entry)) {
-            match failure
-                .take()
-                .filter(|_| machine.demands_new_password || !machine.error.is_empty())
-            {
-                Some(failure) => failures.push((first.name.clone(), failure)),
-                None => found.push((entry, machine.clone())),
-            }
-        }
-    }
     let mut enrolled = Vec::new();
-    for (entry, mut machine) in found {
+    for (entry, mut machine) in send(session, &entries).await? {
+        if machine.demands_new_password && machine.error.is_empty() {
+            eprintln!("{}: the BMC demands a new password, and gets one", escaped(&entry.label));
+        }
         machine.error = with_login_options(&machine.error);
         match failure_of(&machine) {
             Some(failure) => failures.push((entry.label.clone(), failure)),
@@ -200,7 +174,7 @@ pub(super) async fn discover(
 
 async fn send<'a>(
     session: &Session,
-    entries: &[&'a Entry],
+    entries: &'a [Entry],
 ) -> Result<Vec<(&'a Entry, EnrolledMachine)>, Failure> {
     let mut found = Vec::new();
     for entries in entries.chunks(AT_ONCE) {
@@ -214,8 +188,9 @@ async fn send<'a>(
             manage: true,
         });
         let machines = session.client.enroll_machines(request).await?.machines;
-        found
-            .extend(machines.into_iter().map(|machine| (entries[machine.index as usize], machine)));
+        found.extend(
+            machines.into_iter().map(|machine| (&entries[machine.index as usize], machine)),
+        );
     }
     Ok(found)
 }

@@ -118,19 +118,7 @@ impl Import {
             }
         }
         enroll.dry_run = true;
-        let mut checked = parts::enroll(session, enroll.clone()).await?;
-        if self.dry_run
-            && session.client.list_conductors(ListConductorsRequest {}).await?.conductors.is_empty()
-        {
-            eprintln!(
-                "warning: the site has no conductor yet, which the import needs; duplicates are \
-                 not checked"
-            );
-            checked
-                .iter_mut()
-                .filter(|it| it.error_reason == ErrorCode::NoConductorForDriver.reason())
-                .for_each(|it| it.error.clear());
-        }
+        let checked = check(session, enroll.clone(), self.dry_run).await?;
         let refused = places.iter().zip(&checked).filter(|(_, it)| !it.error.is_empty());
         bad.extend(refused.map(|(place, it)| format!("{place}: {}", it.error)));
 
@@ -158,6 +146,28 @@ impl Import {
         suggest_manage(&enrolled, self.manage);
         finish(session, &enrolled, self.manage, failures).await
     }
+}
+
+/// Sends the dry run. If the user has asked for no more, the site needs no conductor yet.
+async fn check(
+    session: &Session,
+    enroll: EnrollMachinesRequest,
+    is_dry_run: bool,
+) -> Result<Vec<EnrolledMachine>, Failure> {
+    let mut checked = parts::enroll(session, enroll).await?;
+    if is_dry_run
+        && session.client.list_conductors(ListConductorsRequest {}).await?.conductors.is_empty()
+    {
+        eprintln!(
+            "warning: the site has no conductor yet, which the import needs; duplicates are \
+                 not checked"
+        );
+        checked
+            .iter_mut()
+            .filter(|it| it.error_reason == ErrorCode::NoConductorForDriver.reason())
+            .for_each(|it| it.error.clear());
+    }
+    Ok(checked)
 }
 
 fn suggest_manage(enrolled: &[EnrolledMachine], is_managed: bool) {

@@ -113,6 +113,16 @@ pub(crate) fn reveal(node: &Node) -> Decision {
     Ok(vec![(Subject::Node(node.id), Event::PasswordRevealed {})])
 }
 
+/// Marks the node's password as the one that Bessemer has set for `from`, which can then be deleted.
+pub(crate) fn inherit(state: &State, node: &Node, from: &Node) -> Decision {
+    let Some(rotation) = &state.login(from.id).rotation else {
+        return Err(
+            Invalid::new("from", &from.label(), "has no password that Bessemer has set").into()
+        );
+    };
+    Ok(vec![(Subject::Node(node.id), Event::PasswordChanged { digest: rotation.digest.clone() })])
+}
+
 /// Has the conductor try the password that the BMC has after some more changes.
 pub(crate) fn recover(
     state: &State,
@@ -158,7 +168,14 @@ pub(crate) fn recover(
 
 /// Refuses to delete the only copy of a password.
 pub(crate) fn check_delete(state: &State, node: &Node) -> Result<(), Invalid> {
-    if !state.login(node.id).is_only_copy {
+    let login = state.login(node.id);
+    let digest = |id| state.login(id).rotation.as_ref().map(|rotation| &rotation.digest);
+    let is_heir = |other: &Node| {
+        other.id != node.id && digest(other.id).is_some_and(|it| Some(it) == digest(node.id))
+    };
+    if !login.is_only_copy
+        || (login.doubt.is_none() && state.nodes_on_controller_of(&node.spec).any(is_heir))
+    {
         return Ok(());
     }
     let name = node.label();

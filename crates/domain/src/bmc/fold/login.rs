@@ -8,7 +8,6 @@ use crate::machine::record::NodeChange;
 use crate::model::Timestamp;
 use crate::node::Node;
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "other events say nothing of the login")]
 pub(crate) fn fold(login: &mut Login, node: &Node, change: &NodeChange<'_>) {
     let at = change.at();
     let new = |cause, derivation| Some(Box::new(Doubt::new(cause, derivation, at)));

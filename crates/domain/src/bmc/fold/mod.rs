@@ -12,6 +12,7 @@ use crate::machine::{Event, Hold};
 use crate::node::{Node, ProvisionState};
 use crate::plan::PlanKind;
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
 pub(crate) fn fold(
     node: &mut Node,
     hold: Option<&Hold>,

@@ -31,6 +31,7 @@ pub(crate) struct Inheritance {
 
 impl Inheritance {
     /// `ended` is the previous deployment, if this event ends the way back to it.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) fn fold(
         &mut self,
         node: &Node,

@@ -33,6 +33,7 @@ pub(crate) struct DeploymentParts {
 }
 
 impl DeploymentParts {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) fn fold(&mut self, node: &mut Node, system: &System, change: &NodeChange<'_>) {
         if change.replaces_deployment() {
             self.source_checksum = None;
@@ -73,6 +74,7 @@ impl DeploymentParts {
 }
 
 /// Whether the request or the disks have changed, so that the root disk is chosen again.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
 fn needs_new_choice(node: &Node, system: &System, change: &NodeChange<'_>) -> bool {
     let has_other_disks = match change.event() {
         // ironic-python-agent has not found the disk.
@@ -102,6 +104,7 @@ fn follow_node_hints(node: &mut Node, change: &NodeChange<'_>) {
 }
 
 /// Adds to a deployment what its steps and its system report.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
 pub(crate) fn fold_status(deployment: &mut Deployment, change: &NodeChange<'_>) {
     match change.event() {
         Event::InstanceBooted { addresses } => deployment.addresses = Some(addresses.clone()),

@@ -79,6 +79,7 @@ impl System {
         if let Self::Restored(system) = self { system } else { self }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants are all treated alike")]
     pub(crate) fn installed(&self) -> Option<&Installed> {
         match self.recorded() {
             Self::Running(it) | Self::Stopped(it) | Self::Returning(it) => Some(it),
@@ -86,6 +87,7 @@ impl System {
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants are all treated alike")]
     pub(crate) fn home(&self) -> Option<&Home> {
         match self.recorded() {
             Self::Empty(home) | Self::Overwriting { home, .. } => home.as_ref(),
@@ -93,6 +95,7 @@ impl System {
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants are all treated alike")]
     pub(crate) fn former_disk(&self) -> Option<&Disk> {
         match self.recorded() {
             Self::Overwriting { former, .. } => former.as_ref(),
@@ -144,6 +147,7 @@ impl System {
         self.previous().is_some() || matches!(self.recorded(), Self::Overwriting { .. })
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants are all treated alike")]
     pub(crate) fn restored(self, node: &Node) -> Self {
         match self {
             Self::Restored(system) => system.restored(node),
@@ -230,6 +234,7 @@ impl System {
     }
 
     /// The effects of orders and steps on a system that stays intact.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants are all treated alike")]
     fn follow(
         self,
         node: &Node,

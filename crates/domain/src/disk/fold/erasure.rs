@@ -21,6 +21,7 @@ pub(crate) struct Erasures {
 }
 
 impl Erasures {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) fn fold(&mut self, node: &Node, change: &NodeChange<'_>) {
         match change.event() {
             Event::ErasureRecorded { .. } => self.last = change.record.erase_report(change.hash),

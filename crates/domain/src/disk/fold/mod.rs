@@ -52,6 +52,7 @@ impl Disks {
         own.chain(&self.missing).cloned().collect()
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         match change.event() {
             Event::InventoryRecorded { inventory } => {

@@ -40,6 +40,7 @@ pub(crate) struct FirmwareUpdates {
 }
 
 impl FirmwareUpdates {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) fn fold(
         &mut self,
         node: &mut Node,

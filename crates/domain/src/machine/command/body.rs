@@ -537,6 +537,8 @@ pub enum CommandBody {
     RevealPassword { node: NodeId },
     /// Has the conductor try a derived password, and store it if the BMC accepts it.
     RecoverPassword { node: NodeId, derivation: Derivation, force: bool },
+    /// Records that the node has been given the password that Bessemer has set for another.
+    InheritPassword { node: NodeId, from: NodeId },
 }
 
 impl From<Order> for CommandBody {

@@ -7,6 +7,7 @@ impl CommandBody {
     /// The kind of command, as metrics, traces and errors name it.
     #[must_use]
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other actions are provision verbs")]
+    #[expect(clippy::too_many_lines, reason = "it has one line for each command")]
     pub const fn name(&self) -> &'static str {
         match self {
             Self::InitialiseCluster { .. } => "initialise_cluster",
@@ -54,6 +55,7 @@ impl CommandBody {
             Self::SkipTurn { .. } => "skip_turn",
             Self::SetAlert { .. } => "set_alert",
             Self::RevealPassword { .. } => "reveal_password",
+            Self::InheritPassword { .. } => "inherit_password",
             Self::RecoverPassword { .. } => "recover_password",
             Self::GrowGroup { .. } => "grow_group",
             Self::ReplaceAllocation { .. } => "replace_allocation",

@@ -85,6 +85,9 @@ pub(super) fn dispatch(state: &State, command: &Command) -> Decision {
             Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
         }
         Body::RevealPassword { node } => crate::bmc::decide::login::reveal(known(state, *node)?),
+        Body::InheritPassword { node, from } => {
+            crate::bmc::decide::login::inherit(state, known(state, *node)?, known(state, *from)?)
+        }
         Body::RecoverPassword { node, derivation, force } => {
             crate::bmc::decide::login::recover(state, known(state, *node)?, derivation, *force)
         }

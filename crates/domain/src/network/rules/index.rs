@@ -49,7 +49,7 @@ impl Entry {
 
 impl NetworkIndex {
     fn replace(&mut self, node: NodeId, new: Entry) {
-        if *self.entries.get(&node).map_or(&Entry::default(), |old| old) == new {
+        if self.entries.get(&node).map_or_else(|| new == Entry::default(), |old| **old == new) {
             return;
         }
         let old = self.entries.remove(&node).unwrap_or_default();

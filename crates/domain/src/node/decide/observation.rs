@@ -17,6 +17,7 @@ use crate::node::observation::Observation;
 use crate::plan::StepStatus;
 use crate::tenant::{Item, Tenure};
 
+#[expect(clippy::too_many_lines, reason = "it has one arm for each observation")]
 pub(crate) fn record(state: &State, node: &Node, observation: &Observation) -> Decision {
     let parts = state.parts(node.id);
     let warn = |topic, message| warning(state, node, topic, message);

@@ -5,6 +5,7 @@ use crate::machine::record::NodeChange;
 use crate::node::{Fault, Maintenance, Node, ProvisionState, Trigger, Verb};
 use crate::plan::{Plan, PlanKind};
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
 pub(crate) fn fold(node: &mut Node, change: &NodeChange<'_>) {
     if change.power_state().is_some()
         && matches!(node.fault, Some(Fault::Power | Fault::RescueAbort))

@@ -39,6 +39,7 @@ pub(crate) fn has_work(node: &Node) -> bool {
         || !node.management.requests.is_empty()
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
 pub(crate) fn fold(hold: &mut Option<Hold>, change: &NodeChange<'_>) {
     match change.event() {
         Event::NodeHeld {} => {

@@ -13,6 +13,7 @@ use crate::plan::rules::{interface_of, is_cleaned};
 use crate::plan::{Plan, PlanKind, PlannedStep, Step, check_clean_steps, check_service_steps};
 use crate::tenant::InheritedLabels;
 
+#[expect(clippy::too_many_lines, reason = "it has one arm for each verb")]
 pub(crate) fn decide(state: &State, command: &Command, node: &Node, verb: &Action) -> Decision {
     let Some(name) = verb.verb() else { unreachable!("{verb:?} is no provision verb") };
     if name == Verb::Abort && state.has_failed_before_writing(node) {

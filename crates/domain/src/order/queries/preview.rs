@@ -463,7 +463,7 @@ fn boots(node: &Node, plans: &[Plan], is_agent_outdated: bool) -> usize {
             // Each update activates its own images, and settings share the restart of one.
             let shared = plan.sharing_restart(*index);
             let is_first = shared.start == *index && !plan.steps[shared].iter().any(is_update);
-            let leaves_machine = it.step.of_bmc().is_some_and(|step| step.leaves_machine());
+            let leaves_machine = it.step.is_only_for_bmc();
             boots(&it.step) && !leaves_machine && (is_first || is_update(it))
         };
         plan.steps.iter().enumerate().filter(own).count()

@@ -137,9 +137,7 @@ pub(crate) fn order(
     // finished writing itself. A plan with an agent has its own last steps.
     let has_agent = steps.iter().any(|it| Step::asked_for(it.clone()).needs_agent());
     let was_off = node.power.state == Some(PowerState::Off) || node.machine.idle.is_some();
-    let leaves_machine = |step: &RequestedStep| {
-        Step::asked_for(step.clone()).of_bmc().is_some_and(|step| step.leaves_machine())
-    };
+    let leaves_machine = |step: &RequestedStep| Step::asked_for(step.clone()).is_only_for_bmc();
     let powers_off = was_off
         && !steps.iter().all(leaves_machine)
         && baseline.has_all_versions()

@@ -12,6 +12,7 @@ use crate::plan::{PlanKind, Step};
 use crate::tenant::{Item, Label, Tenure};
 
 impl Tenures {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) fn fold_data(&mut self, node: &Node, current: &Tenure, change: &NodeChange<'_>) {
         match change.event() {
             // A medium can boot any code without a deployment.

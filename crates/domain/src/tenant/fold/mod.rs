@@ -109,6 +109,7 @@ impl Tenures {
     }
 
     /// Runs before all other folds.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     pub(crate) fn fold(&mut self, node: &Node, change: &NodeChange<'_>) {
         let current = Tenure::of(&node.spec);
         self.fold_history(node, &current, change);
@@ -150,6 +151,7 @@ impl Tenures {
     }
 
     /// A plan, an error and an attached medium have the label of the request that led to them.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     fn fold_results(&mut self, node: &Node, current: Tenure, event: &Event) {
         use ManagementChange::VirtualMedia;
         let request = node.deployment.as_ref().map(|it| Item::Deployment(it.id));
@@ -183,6 +185,7 @@ impl Tenures {
         items.iter().for_each(|item| self.set(item.clone(), label.clone()));
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     fn fold_disks(&mut self, node: &Node, current: &Tenure, change: &NodeChange<'_>) {
         match change.event() {
             // A medium can boot a project's code without a deployment.
@@ -212,6 +215,7 @@ impl Tenures {
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
     fn fold_history(&mut self, node: &Node, current: &Tenure, change: &NodeChange<'_>) {
         let ends = match change.event() {
             Event::NodeLabelled { .. } | Event::NodeHandedOver { .. } => return,
@@ -268,6 +272,7 @@ impl Tenures {
     }
 
     /// Drops the labels of items that no longer exist. `kept` has the recorded deployments.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants are all treated alike")]
     pub(crate) fn forget(&mut self, node: &Node, kept: &[Option<CommandId>]) {
         self.labels.retain(|item, _| match item {
             Item::Deployment(id) | Item::System(id) => kept.contains(&Some(*id)),
@@ -277,6 +282,7 @@ impl Tenures {
 }
 
 /// False for an item that would be a field of the node, and is not.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other variants are all treated alike")]
 pub(crate) fn is_present(node: &Node, item: &Item) -> bool {
     match item {
         Item::InstanceInfo(key) => node.spec.instance_info.contains_key(key),
@@ -293,6 +299,7 @@ pub(crate) fn is_present(node: &Node, item: &Item) -> bool {
 }
 
 /// Whether the event leaves nothing on the disks to keep closed.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events change none of this")]
 fn opens_disks(node: &Node, change: &NodeChange<'_>) -> bool {
     use ProvisionState::{Active, Adopting, Available, Enroll};
     let has_medium = node.management.has_medium();

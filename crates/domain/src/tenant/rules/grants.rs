@@ -134,9 +134,11 @@ fn risk_of_firmware_step(step: &RequestedStep) -> Option<Risk> {
 /// Whether a runbook or deploy template that the project may use on the node has this step, with
 /// the same arguments. Only admins can change those.
 pub(crate) fn is_in_template(state: &State, project: &str, node: &Node, step: &Step) -> bool {
-    // A runbook with an owner grants its steps to others only if it is marked as public.
+    // A runbook with an owner grants its steps to others only if it is marked as public. So does
+    // every runbook with the BMC's own login and settings.
+    let is_public = |it: &TemplateSpec| it.owner.is_empty() && !step.is_only_for_bmc();
     let is_offered =
-        |it: &TemplateSpec| it.owner == project || it.public.unwrap_or(it.owner.is_empty());
+        |it: &TemplateSpec| it.owner == project || it.public.unwrap_or_else(|| is_public(it));
     let is_usable = |template: &&TemplateSpec| {
         template.kind == TemplateKind::DeployTemplate
             || (is_offered(template) && template.suits(&node.spec.traits))

@@ -76,7 +76,7 @@ async fn enroll(api: &Api, requester: &Requester, fields: &Fields) -> Result<Out
         return Err(refusal(failed.error.clone(), failed.is_bmc_error));
     }
     let location = match machines.as_slice() {
-        [only] if only.existed => {
+        [only] if only.existed && only.updated.is_empty() && !only.demands_new_password => {
             let message = format!("this machine is node {} already; edit that node", only.name);
             return Err(refusal(message, false));
         }

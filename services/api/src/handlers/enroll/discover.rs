@@ -112,12 +112,12 @@ impl Api {
         }
         let address =
             spec.driver_info.get(ADDRESS_KEY).and_then(|it| it.as_str()).unwrap_or_default();
-        let (info, mut found) = self.log_in(requester, known, &spec).await?;
+        let (info, mut found) = self.log_in(requester, known, &spec, serial).await?;
         bmc.spec.get_or_insert_default().driver_info = Some(json::to_proto(&info));
         if found.demands_new_password {
-            if bmc.name.is_empty() {
-                bmc.name = node_name_for(address);
-            }
+            // The name and the ports may be those of another machine, or of a node that exists.
+            bmc.name = node_name_for(address);
+            bmc.port_addresses.clear();
             let sighting = Sighting::DemandsNewPassword;
             return Ok(vec![Candidate { request: bmc, spare_name: None, sighting }]);
         }
@@ -172,22 +172,38 @@ impl Api {
         requester: &Requester,
         known: &Known<'_>,
         spec: &NodeSpec,
+        serial: Option<&str>,
     ) -> Result<(JsonMap, v1::ProbeBmcResponse), NotEnrolled> {
         let mut logins = vec![spec.driver_info.clone()];
-        if let Some(node) = known.by_account(spec) {
+        let mut withheld = None;
+        if let Some(node) = known.by_account(spec, serial) {
             let doubt = known.state.login(node.id).doubt.as_ref();
             if doubt.is_some_and(|doubt| doubt.cause == DoubtCause::Change && !doubt.is_rejected) {
                 let reason =
                     "has a password change that is not settled; try again in a few minutes";
                 return Err(Invalid::new("node", &node.label(), reason).into());
             }
-            // Another certificate may be another BMC, which must not learn the node's password.
-            let is_own = login::pin(&node.spec) == login::pin(spec);
-            if let Some(password) = self.rotated_password(known.state, node).filter(|_| is_own) {
-                let mut info = spec.driver_info.clone();
-                info.insert(PASSWORD_KEY.to_owned(), password.into());
-                logins.insert(0, info);
-                logins.dedup();
+            let rest = doubt.map(|doubt| doubt.rest(known.state.now())).unwrap_or_default();
+            if !rest.is_zero() {
+                let reason = format!(
+                    "has recent failed logins, and another could lock its BMC's account; wait {} minutes, \
+                     or see `bessemer node password --recover`",
+                    rest.as_secs().div_ceil(60)
+                );
+                return Err(Invalid::new("node", &node.label(), reason).into());
+            }
+            match self.rotated_password(known.state, node) {
+                // Another certificate may be another BMC, which must not learn the node's password.
+                Some(_) if login::pin(&node.spec) != login::pin(spec) => {
+                    withheld = Some(node.label())
+                }
+                Some(password) => {
+                    let mut info = spec.driver_info.clone();
+                    info.insert(PASSWORD_KEY.to_owned(), password.into());
+                    logins.insert(0, info);
+                    logins.dedup();
+                }
+                None => {}
             }
         }
         let mut last = Default::default();
@@ -195,10 +211,15 @@ impl Api {
             let found = self.read_systems(requester, &spec.conductor_group, &info).await?;
             last = (info, found);
             if !last.1.is_login_rejected {
-                break;
+                return Ok(last);
             }
         }
-        Ok(last)
+        let Some(name) = withheld else { return Ok(last) };
+        Err(NotEnrolled::Bmc(format!(
+            "the BMC rejects the given password, and has another certificate than node {name}, whose \
+             password Bessemer has set. If the certificate was renewed, give the password from \
+             `bessemer node password {name}`"
+        )))
     }
 
     /// A node keeps an address that still works, such as a host name.

@@ -6,8 +6,11 @@ use bessemer_domain::State;
 use bessemer_domain::bmc::login;
 use bessemer_domain::identity::{Likeness, SystemIdentity, likeness};
 use bessemer_domain::network::port::{LinkKey, MacAddress};
-use bessemer_domain::node::{HardwareType, Node, NodeSpec};
+use bessemer_domain::node::{HardwareType, Node, NodeSpec, ProvisionState};
 use bessemer_proto::v1;
+use bessemer_wire::spec::node_name_for;
+
+use super::discover::{ADDRESS_KEY, SYSTEM_KEY};
 
 /// The nodes of a site, as an enrollment looks for them.
 pub(super) struct Known<'a> {
@@ -31,15 +34,18 @@ impl<'a> Known<'a> {
         login::pin(spec).and_then(|pin| self.by_pin.get(&pin)).map_or(&[], Vec::as_slice)
     }
 
-    /// The node whose account `spec` is likely to name, before any login: the only one with this
-    /// certificate, or else one at this address.
-    pub(super) fn by_account(&self, spec: &NodeSpec) -> Option<&'a Node> {
-        let has_user = |node: &&Node| login::username(&node.spec) == login::username(spec);
-        let only = match self.with_pin(spec) {
-            [only] => Some(*only),
-            _ => None,
+    /// The node whose account `spec` is likely to name, before any login: the one with this serial
+    /// number, the only one with this certificate, or else one at this address.
+    pub(super) fn by_account(&self, spec: &NodeSpec, serial: Option<&str>) -> Option<&'a Node> {
+        let wanted = SystemIdentity::new("", serial);
+        let has_serial = |node: &Node| node.machine.identity.same_serial(&wanted);
+        let may_be = |node: &&Node| {
+            login::username(&node.spec) == login::username(spec) && has_serial(node) != Some(false)
         };
-        only.filter(has_user).or_else(|| self.state.nodes_on_controller_of(spec).find(has_user))
+        let pinned = self.with_pin(spec);
+        let certain = |node: &&Node| pinned.len() == 1 || has_serial(node) == Some(true);
+        let by_pin = pinned.iter().copied().filter(certain).find(may_be);
+        by_pin.or_else(|| self.state.nodes_on_controller_of(spec).find(may_be))
     }
 
     /// The node of a system that the BMC of `spec` has shown. Boards can share a UUID or a serial
@@ -66,11 +72,25 @@ impl<'a> Known<'a> {
         let by_uuid = by_uuid.iter().flat_map(|uuid| state.nodes_by_system_uuid(uuid));
         let ports = addresses.iter().filter_map(|it| state.ports().find(&LinkKey::Address(*it)));
         let by_card = ports.filter_map(|port| state.node(port.spec.node));
-        let mut found =
-            by_uuid.chain(by_card).chain(self.with_pin(spec).iter().copied()).filter(is_machine);
-        let first = found.next()?;
-        found.all(|other| other.id == first.id).then_some(first)
+        let found = by_uuid.chain(by_card).chain(self.with_pin(spec).iter().copied());
+        let (new, older): (Vec<_>, Vec<_>) =
+            found.filter(is_machine).partition(|node| is_placeholder(state, node));
+        let found = if older.is_empty() { new } else { older };
+        let first = *found.first()?;
+        found.iter().all(|other| other.id == first.id).then_some(first)
     }
+}
+
+/// Whether the node was created for a BMC that demanded a new password and showed nothing, and has
+/// only got that password since.
+pub(super) fn is_placeholder(state: &State, node: &Node) -> bool {
+    let info = &node.spec.driver_info;
+    let address = info.get(ADDRESS_KEY).and_then(|it| it.as_str()).unwrap_or_default();
+    state.login(node.id).rotation.is_some()
+        && node.label() == node_name_for(address)
+        && !info.contains_key(SYSTEM_KEY)
+        && matches!(node.provision.state, ProvisionState::Enroll | ProvisionState::Manageable)
+        && state.ports().of(node.id).next().is_none()
 }
 
 pub(super) fn identity_of(system: &v1::BmcSystem) -> SystemIdentity {

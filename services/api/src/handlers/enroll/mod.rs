@@ -2,13 +2,15 @@
 
 mod discover;
 mod existing;
+mod forced_change;
 mod known;
 
 use std::collections::{HashMap, HashSet};
 
+use bessemer_domain::bmc::login::PASSWORD_KEY;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::network::port::{LinkKey, MacAddress, PortChange, PortSpec};
-use bessemer_domain::node::{FieldChange, HardwareType, Node, ProvisionState};
+use bessemer_domain::node::{FieldChange, HardwareType, Node, NodeSpec, ProvisionState};
 use bessemer_domain::order::{Action, Order};
 use bessemer_domain::{Command, CommandBody, Invalid, RequestError, State};
 use bessemer_proto::v1;
@@ -18,7 +20,7 @@ use futures::{StreamExt, stream};
 use uuid::Uuid;
 
 use self::discover::{Candidate, NotEnrolled, SYSTEM_KEY, Sighting};
-use self::known::Known;
+use self::known::{Known, is_placeholder};
 use crate::handlers::api::{Api, Freshness};
 use crate::handlers::caller::{Caller, Requester};
 use crate::handlers::node::mistakes;
@@ -41,7 +43,8 @@ struct Batch<'a> {
 }
 
 impl Api {
-    pub(crate) async fn enroll_machines(
+    /// Reads each BMC once.
+    async fn enroll_once(
         &self,
         requester: &Requester,
         mut request: v1::EnrollMachinesRequest,
@@ -160,10 +163,8 @@ impl Batch<'_> {
     ) -> Result<Vec<Command>, NotEnrolled> {
         let Candidate { mut request, spare_name, sighting } = candidate;
         machine.demands_new_password = sighting == Sighting::DemandsNewPassword;
-        if let Some(spare_name) =
-            spare_name.as_ref().filter(|_| self.named(&request.name).is_some())
-        {
-            request.name.clone_from(spare_name);
+        if let Some(spare_name) = spare_name.filter(|_| self.named(&request.name).is_some()) {
+            request.name = spare_name;
         }
         machine.name.clone_from(&request.name);
         let mut commands = Vec::new();
@@ -175,7 +176,7 @@ impl Batch<'_> {
             None => self.existing(&request)?,
         };
         let node = if let Some(node) = existing.cloned() {
-            commands = self.update(&node, &request, (sighting, spare_name.as_deref()), machine)?;
+            commands = self.update(&node, &request, sighting, machine)?;
             node.id
         } else {
             self.check_unused(&request)?;
@@ -207,7 +208,7 @@ impl Batch<'_> {
         &mut self,
         node: &Node,
         request: &v1::CreateNodeRequest,
-        (sighting, spare_name): (Sighting, Option<&str>),
+        sighting: Sighting,
         machine: &mut v1::EnrolledMachine,
     ) -> Result<Vec<Command>, NotEnrolled> {
         machine.name = node.label();
@@ -234,7 +235,7 @@ impl Batch<'_> {
                 SYSTEM_KEY.to_owned(),
                 given.driver_info.remove(SYSTEM_KEY),
             ));
-            if spare_name == Some(&machine.name) {
+            if is_placeholder(&self.state, node) {
                 changes.push(FieldChange::Name(spec::name_from_proto(&request.name)?));
                 machine.name.clone_from(&request.name);
             }
@@ -247,6 +248,9 @@ impl Batch<'_> {
                 changes,
             })?);
         }
+        if matches!(sighting, Sighting::Moved(_)) {
+            commands.extend(self.replace_placeholder(node.id, &given)?);
+        }
         let addresses = request.port_addresses.iter().filter_map(|address| address.parse().ok());
         let mut lacked: Vec<MacAddress> = addresses.collect();
         lacked.retain(|address| {
@@ -258,10 +262,37 @@ impl Batch<'_> {
                     (Uuid::now_v7().into(), Box::new(PortSpec::new(node.id, address)));
                 commands.push(self.apply(CommandBody::CreatePort { port, spec })?);
             }
+            for update in self.port_updates(node.id)? {
+                commands.push(self.apply(update)?);
+            }
         } else if !lacked.is_empty() || !self.port_updates(node.id)?.is_empty() {
             machine.not_applied.push("ports".to_owned());
         }
         Ok(commands)
+    }
+
+    /// Deletes the node that has changed the password of a reset BMC, whose machine has turned out to
+    /// be that of `node`. `given` has that password.
+    fn replace_placeholder(
+        &mut self,
+        node: NodeId,
+        given: &NodeSpec,
+    ) -> Result<Vec<Command>, RequestError> {
+        let password =
+            given.driver_info.get(PASSWORD_KEY).and_then(|it| it.as_str()).unwrap_or_default();
+        let has_set_it = |other: &&Node| {
+            other.id != node
+                && is_placeholder(&self.state, other)
+                && self.state.login(other.id).is_rotated(password)
+        };
+        let Some(from) = self.state.nodes_on_controller_of(given).find(has_set_it).map(|it| it.id)
+        else {
+            return Ok(Vec::new());
+        };
+        Ok(vec![
+            self.apply(CommandBody::InheritPassword { node, from })?,
+            self.apply(CommandBody::DeleteNode { node: from, expected_version: None })?,
+        ])
     }
 
     /// Tries the new login of a verified Redfish node, so that an old file cannot replace one that
@@ -301,7 +332,7 @@ impl Batch<'_> {
     }
 
     fn apply(&mut self, body: CommandBody) -> Result<Command, RequestError> {
-        let command = self.api.sealed(Caller::once(self.actor.clone()), body)?;
+        let command = self.api.sealed_with_tried_login(Caller::once(self.actor.clone()), body)?;
         self.state.apply(&command).0?;
         Ok(command)
     }

@@ -254,7 +254,7 @@ fn allocation_condition(
 fn manifest_digest(text: &str) -> Result<Option<String>, Invalid> {
     match text.len() {
         0 => Ok(None),
-        ..=64 => Ok(Some(text.to_owned())),
+        1..=64 => Ok(Some(text.to_owned())),
         _ => Err(Invalid::new("manifest_digest", "", "is longer than 64 characters")),
     }
 }

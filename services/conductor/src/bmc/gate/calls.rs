@@ -394,7 +394,8 @@ impl Bmc<'_> {
     pub(crate) async fn account(&self) -> Result<hardware::Account, BmcError> {
         match self.permit().await {
             Err(BmcError::Hardware(error)) if error.demands_new_password() => {}
-            permit => drop(permit?),
+            Err(error) => return Err(error),
+            Ok(_) => {}
         }
         Ok(self.machine.account().await?)
     }

@@ -42,7 +42,9 @@ async fn wait_is_not_satisfied_by_a_later_deployment_and_a_watch_has_both_result
     site.until("n", |status| status.provision_state == "deploy failed").await;
     site.succeeds(&format!("node deploy n --image {} --wait", image(&site, "theirs"))).await;
     let goal = Goal::State("active");
-    let error = client.wait_for(response, &goal, WaitOptions::default(), |_| ()).await.unwrap_err();
+    let error = Box::pin(client.wait_for(response, &goal, WaitOptions::default(), |_| ()))
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("checksum"), "{error}");
 
     let mut updates = client.watch_operations(request);

@@ -121,6 +121,7 @@ generators! {
     ReplaceAllocation: 10 => allocations::replace;
     SetAlert: 8 => allocations::set_alert;
     RevealPassword: 1 => nodes::reveal_password;
+    InheritPassword: 1 => nodes::inherit_password;
     RecoverPassword: 1 => nodes::recover_password;
     RenewAllocations: 6 => allocations::renew;
     DeleteAllocations: 4 => allocations::delete;

@@ -1,12 +1,14 @@
 //! Commands that enroll, edit and delete nodes.
 
 use bessemer_domain::bmc::BootOnce;
+use bessemer_domain::bmc::login::{LoginReport, PASSWORD_KEY, digest};
 use bessemer_domain::boot::BootInterface;
 use bessemer_domain::deployment::DeployInterface;
 use bessemer_domain::disk::RaidConfig;
 use bessemer_domain::model::JsonMap;
 use bessemer_domain::model::ids::PortId;
 use bessemer_domain::network::Vif;
+use bessemer_domain::node::observation::Observation;
 use bessemer_domain::node::{FieldChange, NodeSpec};
 use bessemer_domain::{CommandBody, Subject};
 use serde_json::{Value, json};
@@ -193,6 +195,17 @@ pub(super) fn recover_password(run: &mut Run) {
     run.request(CommandBody::RecoverPassword { node, derivation, force: false });
     let changes = vec![FieldChange::Driver(driver)];
     run.request(CommandBody::UpdateNode { node, expected_version: None, changes });
+}
+
+pub(super) fn inherit_password(run: &mut Run) {
+    recover_password(run);
+    let Some(node) = run.node() else { return };
+    let former = node.spec.driver_info.get(PASSWORD_KEY).cloned().unwrap_or_default();
+    let report = LoginReport::Changed { former, sealed: "new".into(), digest: digest("new") };
+    let observation = Box::new(Observation::Login(report));
+    run.request(CommandBody::Observe { node: node.id, epoch: node.epoch(), observation });
+    run.request(CommandBody::InheritPassword { node: node.id, from: node.id });
+    reveal_password(run);
 }
 
 pub(super) fn set_maintenance(run: &mut Run) {
