@@ -1,5 +1,7 @@
 //! Turns one entry of an inventory into a request.
 
+use std::collections::BTreeMap;
+
 use bessemer_domain::Invalid;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::network::port::MacAddress;
@@ -154,4 +156,23 @@ impl Machine {
         }
         self.ports.extend(spec);
     }
+}
+
+/// One line for all fields that the same machines lose.
+pub(crate) fn left_out(machines: &[(String, Machine)]) -> impl Iterator<Item = String> {
+    let mut places = BTreeMap::<&str, Vec<&str>>::new();
+    for (place, machine) in machines {
+        machine.lost.iter().for_each(|field| places.entry(field).or_default().push(place));
+    }
+    let mut fields = BTreeMap::<String, Vec<&str>>::new();
+    for (field, mut places) in places {
+        places.dedup();
+        let more = if places.len() > 1 {
+            format!(" and {} more", places.len() - 1)
+        } else {
+            String::new()
+        };
+        fields.entry(format!("{}{more}", places[0])).or_default().push(field);
+    }
+    fields.into_iter().map(|(places, fields)| format!("{places}: left out: {}", fields.join(", ")))
 }

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use self::columns::Choice;
 
-pub(crate) use self::machine::{Machine, machine};
+pub(crate) use self::machine::{Machine, left_out, machine};
 use self::node::is_empty;
 use crate::files::input::yaml;
 

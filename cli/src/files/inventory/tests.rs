@@ -126,7 +126,8 @@ fn name_of_a_field_is_its_header() {
     for field in Field::value_variants() {
         // A column that may hold a secret is stored only on request.
         let expected = Some(*field).filter(|it| ![Field::Extra, Field::Ignore].contains(it));
-        assert_eq!(field_of(&field.to_string()), expected);
+        let options = Options { scans: Field::OF_SCAN.contains(field), ..Options::default() };
+        assert_eq!(meaning(&field.to_string(), &options).0, expected);
     }
     assert_eq!(field_of("system_id"), None);
     let info = |table: &str| read(table.as_bytes()).remove(0)[2].clone();

@@ -3,7 +3,6 @@
 mod parts;
 mod scan;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use bessemer_domain::ErrorCode;
@@ -19,7 +18,7 @@ use crate::commands::node::enroll::{AT_ONCE, confirm, finish, read_certificate, 
 use crate::failure::Failure;
 use crate::files::input;
 use crate::files::inventory::columns::Choice;
-use crate::files::inventory::{self, Machine, Options};
+use crate::files::inventory::{self, Options, left_out};
 use crate::output::{escaped, print};
 use crate::session::Session;
 
@@ -199,25 +198,6 @@ fn line((new, checked): (&CreateNodeRequest, &EnrolledMachine)) -> String {
         address.unwrap_or("none"),
         new.port_addresses.join(" ")
     )
-}
-
-/// One line for all fields that the same machines lose.
-fn left_out(machines: &[(String, Machine)]) -> impl Iterator<Item = String> {
-    let mut places = BTreeMap::<&str, Vec<&str>>::new();
-    for (place, machine) in machines {
-        machine.lost.iter().for_each(|field| places.entry(field).or_default().push(place));
-    }
-    let mut fields = BTreeMap::<String, Vec<&str>>::new();
-    for (field, mut places) in places {
-        places.dedup();
-        let more = if places.len() > 1 {
-            format!(" and {} more", places.len() - 1)
-        } else {
-            String::new()
-        };
-        fields.entry(format!("{}{more}", places[0])).or_default().push(field);
-    }
-    fields.into_iter().map(|(places, fields)| format!("{places}: left out: {}", fields.join(", ")))
 }
 
 /// The certificate to confirm: that of a BMC that is not verified yet, or whose pin is outdated.

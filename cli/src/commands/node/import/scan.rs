@@ -6,14 +6,13 @@ use std::time::SystemTime;
 use bessemer_wire::spec::node_name_for;
 use serde_json::Value;
 
-use super::left_out;
 use crate::commands::node::enroll::addresses::Addresses;
 use crate::commands::node::enroll::{Entry, confirm, discover, finish, reach};
 use crate::failure::Failure;
 use crate::files::input;
 use crate::files::inventory::leases::Leases;
 use crate::files::inventory::matching::{self, Bmc, Row};
-use crate::files::inventory::{self, Inventory, Options};
+use crate::files::inventory::{self, Inventory, Options, left_out};
 use crate::output::{escaped, print};
 use crate::session::Session;
 

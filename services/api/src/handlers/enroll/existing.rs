@@ -57,8 +57,9 @@ pub(super) fn moved(
 ) -> Vec<FieldChange> {
     let host = |spec: &NodeSpec| {
         let address = spec.driver_info.get(ADDRESS_KEY)?.as_str()?;
-        let uri: axum::http::Uri = address.parse().ok()?;
-        Some(Value::from(uri.host()?.trim_matches(['[', ']'])))
+        let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+        let url = url::Url::parse(&format!("https://{address}")).ok()?;
+        Some(Value::from(url.host_str()?.trim_matches(['[', ']'])))
     };
     let mut values =
         [ADDRESS_KEY, SYSTEM_KEY].map(|key| (key, given.driver_info.get(key).cloned())).to_vec();
