@@ -167,6 +167,9 @@ impl Situation {
             next.work(Until::Done);
         }
         if next.cluster.node().deployment.is_none() {
+            if next.cluster.node().allocation.is_none() {
+                next.oracle.end_lease();
+            }
             next.oracle.undeployed();
         } else {
             next.oracle.deployed();
@@ -228,6 +231,9 @@ impl Situation {
     }
 
     fn write(&mut self, kind: Kind, caller: Party) -> Option<()> {
+        if kind == Kind::Allocation {
+            self.oracle.allocate("@a");
+        }
         let Projects { owner, lessee } = self.oracle.projects;
         let is_free = lessee == SITE && self.cluster.node().deployment.is_none();
         let can_be_prepared = [Kind::Request, Kind::Volume, Kind::Vlan].contains(&kind);
@@ -279,10 +285,8 @@ impl Situation {
                 medium(Some(format!("http://media/{value}")))
             }
             Kind::Allocation if self.cluster.node().deployment.is_none() => {
-                // An operator allocates the site's nodes for any project.
-                let holder = Some(self.oracle.tenant()).filter(|it| *it != SITE).unwrap_or("@a");
                 let mut spec = Box::<AllocationSpec>::default();
-                holder.clone_into(&mut spec.owner);
+                self.oracle.tenant().clone_into(&mut spec.owner);
                 spec.extra.insert("job".to_owned(), value.into());
                 CommandBody::CreateAllocation { allocation: id.into(), spec, node: Some(NODE) }
             }

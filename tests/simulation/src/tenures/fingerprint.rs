@@ -61,7 +61,7 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
     let remains = roles(oracle.remains.iter().map(|it| (*it).to_owned()), oracle.projects);
     let mut text = format!(
         "{:?} {} {step:?} {power:?} {} {:?}",
-        (oracle.projects, remains),
+        (oracle.projects, oracle.leased_to, remains),
         node.provision.state,
         is_restored.is_some(),
         ids.map(|it| it.map(|it| it.id)),

@@ -63,6 +63,8 @@ pub(super) struct Value {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Oracle {
     pub(super) projects: Projects,
+    /// The project to which an allocation has leased the node, until that and its system have ended.
+    pub(super) leased_to: Option<Party>,
     pub(super) values: BTreeMap<Mark, Value>,
     pub(super) disks: Marks,
     /// The tenants whose bytes are still on the disks after an erasure of metadata.
@@ -258,6 +260,21 @@ impl Oracle {
                 let owner = if goes { new.owner } else { users.owner };
                 value.users = Holders { tenant: owner, owner };
             }
+        }
+    }
+
+    /// An allocation leases a free node of the site to its project.
+    pub(super) fn allocate(&mut self, project: Party) {
+        if self.tenant() == SITE {
+            self.change(Projects { owner: SITE, lessee: project }, &Marks::new(), true, SITE);
+            self.leased_to = Some(project);
+        }
+    }
+
+    /// Follows each action that leaves the node without a deployment and an allocation.
+    pub(super) fn end_lease(&mut self) {
+        if self.leased_to.take() == Some(self.projects.lessee) {
+            self.change(Projects { lessee: SITE, ..self.projects }, &Marks::new(), true, SITE);
         }
     }
 
