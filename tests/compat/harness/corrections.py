@@ -208,6 +208,18 @@ BEHAVIOUR = [
         right=2,
         reason="A dry run exited with 0 although the run would be refused.",
     ),
+    Correction(
+        ("2ab018ff",),
+        "provide_and_stage: node deploy large --image file://<dir>/large.qcow2 "
+        "--checksum <sha256 of large.qcow2> --wait",
+        ("output",),
+        frozen={
+            "status.deployment.image.raw_hash_algo": "sha256",
+            "status.deployment.image.raw_hash_value": "<sha256 of a.raw, padded to 4 GiB>",
+        },
+        right={"status.deployment.image.raw_hash_algo": "sha256"},
+        reason="`--wait` ends at `active`, so the digest may come later. The part's next case checks it.",
+    ),
     Correction(("2ab018ff",), READ_BACKUP, ("exit",), frozen=0, right=4, reason=COMPRESSED),
     Correction(("2ab018ff",), READ_BACKUP, ("failures",), frozen=[], right=["exit 4: jq ."], reason=COMPRESSED),
 ]
