@@ -29,11 +29,11 @@ MAPS = [
     ("rollouts", "turns", "rollout_turns"),
 ]
 RESOURCES = ["ports", "portgroups", "volume_targets", "volume_connectors", "chassis", "templates", "inspection_rules"]
-NO_CONTENT = {"images": {}, "container": None, "checksum": None}
+NO_CONTENT: dict[str, Any] = {"images": {}, "container": None, "checksum": None}
 
 
 def flatten(group: str, parts: Json) -> Json:
-    flat = {}
+    flat: dict[str, Any] = {}
     for name, value in parts.items():
         flat |= flatten(name, value) if name in GROUPS else {RENAMED.get((group, name), name): value}
     return flat
