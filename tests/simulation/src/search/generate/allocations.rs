@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::allocation::GroupRequest;
-use bessemer_domain::fitness::Severity;
+use bessemer_domain::fitness::{Availability, PartCounts, Severity};
 use bessemer_domain::model::ids::AllocationId;
+use bessemer_domain::node::observation::Observation;
 
 use crate::search::run::{Role, Run};
 
@@ -58,7 +59,33 @@ pub(super) fn expire(run: &mut Run) {
     send(run, Role::Service, CommandBody::ExpireAllocations { allocations });
 }
 
+/// A group of one node, if another is free to join it or to replace it.
+fn allocate_beside_a_spare(run: &mut Run) {
+    if run.state.nodes().filter(|it| run.state.availability(it) == Availability::Free).count() < 2 {
+        return;
+    }
+    let mut request =
+        GroupRequest { allocations: vec![run.uuid().into()], ..GroupRequest::default() };
+    "small".clone_into(&mut request.spec.resource_class);
+    send(run, Role::Operator, CommandBody::AllocateNodes { request: Box::new(request) });
+}
+
+/// Allocates a node with an idle agent, and returns it unused.
+fn return_idle_node(run: &mut Run) {
+    let Some(node) = run.state.nodes().find(|it| it.machine.idle.is_some()).map(|it| it.id) else {
+        return;
+    };
+    let allocation = run.uuid().into();
+    send(
+        run,
+        Role::Operator,
+        CommandBody::CreateAllocation { allocation, spec: Box::default(), node: Some(node) },
+    );
+    send(run, Role::Operator, CommandBody::DeleteAllocation { allocation });
+}
+
 pub(super) fn grow(run: &mut Run) {
+    allocate_beside_a_spare(run);
     let groups = run.state.allocations_after(None).filter_map(|it| it.membership.as_ref());
     let mut groups = Vec::from_iter(groups.map(|membership| membership.group.clone()));
     if groups.is_empty() || run.chance(5) {
@@ -69,11 +96,26 @@ pub(super) fn grow(run: &mut Run) {
 }
 
 pub(super) fn replace(run: &mut Run) {
+    return_idle_node(run);
     let allocation = run.pick_id(run.state.allocations_after(None).map(|it| it.id).collect());
     send(run, Role::Operator, CommandBody::ReplaceAllocation { allocation, reason: None });
 }
 
+/// Reports the parts that an agent has found, sometimes with a GPU less.
+fn count_parts(run: &mut Run) {
+    let Some(node) = run.node() else { return };
+    let gpus = [("10de:2330".to_owned(), run.pick(&[8, 8, 8, 7]))].into();
+    let parts = Some(PartCounts { processors: 4, gpus, ..PartCounts::default() });
+    let observation = Box::new(Observation::Fitness { parts, health: None });
+    send(
+        run,
+        Role::Service,
+        CommandBody::Observe { node: node.id, epoch: node.epoch(), observation },
+    );
+}
+
 pub(super) fn set_alert(run: &mut Run) {
+    count_parts(run);
     let severity = run.pick(&[None, None, None, Some(Severity::Warning), Some(Severity::Critical)]);
     let alert = severity.map(|severity| (severity, "Xid 79".to_owned()));
     let source = run.pick(&["dcgm", "dcgm", "replaced", "parts"]).to_owned();

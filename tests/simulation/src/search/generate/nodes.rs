@@ -1,7 +1,7 @@
 //! Commands that enroll, edit and delete nodes.
 
 use bessemer_domain::bmc::BootOnce;
-use bessemer_domain::bmc::login::{LoginReport, PASSWORD_KEY, digest};
+use bessemer_domain::bmc::login::{Candidate, LoginReport, PASSWORD_KEY, digest};
 use bessemer_domain::boot::BootInterface;
 use bessemer_domain::deployment::DeployInterface;
 use bessemer_domain::disk::RaidConfig;
@@ -197,13 +197,20 @@ pub(super) fn recover_password(run: &mut Run) {
     run.request(CommandBody::UpdateNode { node, expected_version: None, changes });
 }
 
+/// A change of the password with any outcome comes first.
 pub(super) fn inherit_password(run: &mut Run) {
-    recover_password(run);
-    let Some(node) = run.node() else { return };
+    let Some(node) = run.node().filter(|_| run.inputs.is_none()) else { return };
     let former = node.spec.driver_info.get(PASSWORD_KEY).cloned().unwrap_or_default();
-    let report = LoginReport::Changed { former, sealed: "new".into(), digest: digest("new") };
-    let observation = Box::new(Observation::Login(report));
-    run.request(CommandBody::Observe { node: node.id, epoch: node.epoch(), observation });
+    let end = run.pick(&[
+        LoginReport::Changed { former, sealed: "new".into(), digest: digest("new") },
+        LoginReport::Unchanged { is_final: true },
+        LoginReport::Rejected,
+    ]);
+    let derivation = run.state.login(node.id).next_derivation(&node.spec);
+    for report in [LoginReport::Changing(derivation), LoginReport::Trying(Candidate::Derived), end]
+    {
+        run.observe(node.id, node.epoch(), Observation::Login(report));
+    }
     run.request(CommandBody::InheritPassword { node: node.id, from: node.id });
     reveal_password(run);
 }

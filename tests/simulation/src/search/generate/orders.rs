@@ -10,9 +10,10 @@ use bessemer_domain::order::{
     Action, AllocationCondition, Content, DeployOrder, Order, Part, Reset,
 };
 use bessemer_domain::plan::Step;
+use bessemer_domain::rollout::rules::stages;
 use bessemer_domain::rollout::{
     HealthCheck, HealthCheckKind, KeyLimit, Limits, RolloutOptions, RolloutSpec, RolloutVerb,
-    RolloutWork,
+    RolloutWork, Stage,
 };
 use bessemer_domain::selector::{Field, NodeKey};
 use bessemer_domain::tenant::queries::check_change;
@@ -268,7 +269,11 @@ pub(super) fn release_turn(run: &mut Run) {
 
 pub(super) fn skip_turn(run: &mut Run) {
     let rollout = any_rollout(run);
-    run.request(CommandBody::SkipTurn { rollout, node: run.node_id(), reason: "busy".to_owned() });
+    let mut nodes = run.state.rollout(rollout).into_iter().flat_map(|it| stages(&run.state, it));
+    let failed = nodes.find(|(_, stage, _)| *stage == Stage::Failed).map(|(node, ..)| node);
+    drop(nodes);
+    let node = failed.unwrap_or_else(|| run.node_id());
+    run.request(CommandBody::SkipTurn { rollout, node, reason: "busy".to_owned() });
 }
 
 /// A rollout that waits for the health of a node, which becomes the slot's. Otherwise any rollout.
