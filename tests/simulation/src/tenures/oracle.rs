@@ -303,6 +303,9 @@ impl Oracle {
         let heirs = [(old.tenant, new.tenant), (old.owner, new.owner)];
         let heir = |party: &Party| heirs.iter().find(|it| it.0 == *party).map_or(*party, |it| it.1);
         self.remains = self.remains.iter().map(heir).collect();
+        if self.leased_to == Some(self.projects.lessee) {
+            self.leased_to = Some(to.lessee).filter(|it| *it != SITE);
+        }
         self.projects = to;
     }
 }
