@@ -33,6 +33,12 @@ fn no_world_breaks_a_law_with_one_change() {
     }
 }
 
+/// The data of a lease must follow a hand-over, or its first lessee gets the disks unerased.
+#[test]
+fn allocations_break_no_law_with_two_changes() {
+    assert_holds(Search { changes: Some(2), ..small(Kind::Allocation, Rules::Current, 2) });
+}
+
 #[test]
 fn search_fails_without_any_one_rule() {
     for (rule, world, law) in [

@@ -34,7 +34,11 @@ pub(super) fn transfers(
     let system = state.deployments(node).next().filter(|_| state.occupies_disks(node));
     let heir_of_system = system.map(Item::System).and_then(|item| {
         let from = state.label(node, &item).iter().next()?;
-        Some(state.served(node, &heir(&item, from).filter(|to| to != from)?))
+        let to = heir(&item, from).filter(|to| to != from)?;
+        // A lessee's allocation goes to the heir too, so the system no longer serves that lessee.
+        let held = node.allocation.and_then(|id| state.allocation(id));
+        let is_lessees = from.is_lease() && held.is_some_and(|it| from.tenant.is(&it.spec.owner));
+        Some(if is_lessees { to } else { state.served(node, &to) })
     });
     for item in state.items(node) {
         for from in state.label(node, &item).iter() {
