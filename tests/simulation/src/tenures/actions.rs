@@ -168,6 +168,10 @@ impl Situation {
         }
         if next.cluster.node().deployment.is_none() {
             if next.cluster.node().allocation.is_none() {
+                // A change that ends the allocation has named the lessee itself.
+                if matches!(action, Action::Set(_) | Action::HandOver(_)) {
+                    next.oracle.leased_to = None;
+                }
                 next.oracle.end_lease();
             }
             next.oracle.undeployed();

@@ -58,7 +58,7 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
     let job = node.allocation.and_then(|it| state.allocation(it)).map(|it| &it.spec.owner);
     let power = node.power.state.filter(|_| *world == Kind::Medium);
     let is_restored = facts["storage"]["system"].get("restored");
-    let remains = roles(oracle.remains.iter().map(|it| (*it).to_owned()), oracle.projects);
+    let remains = roles(oracle.remains.iter().map(|it| it.tenant.to_owned()), oracle.projects);
     let mut text = format!(
         "{:?} {} {step:?} {power:?} {} {:?}",
         (oracle.projects, oracle.leased_to, remains),

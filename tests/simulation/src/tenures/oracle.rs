@@ -44,7 +44,7 @@ pub(super) struct Projects {
     pub(super) lessee: Party,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Holders {
     pub(super) tenant: Party,
     pub(super) owner: Party,
@@ -68,9 +68,9 @@ pub(super) struct Oracle {
     pub(super) values: BTreeMap<Mark, Value>,
     pub(super) disks: Marks,
     /// The tenants whose bytes are still on the disks after an erasure of metadata.
-    pub(super) remains: BTreeSet<Party>,
+    pub(super) remains: BTreeSet<Holders>,
     /// The tenants whose bytes were passed on without a cleaning. They remain after the next one.
-    pub(super) uncleaned: BTreeSet<Party>,
+    pub(super) uncleaned: BTreeSet<Holders>,
     /// Those of `disks` that were really written, since the last full erasure.
     pub(super) written: Marks,
 }
@@ -142,14 +142,14 @@ impl Oracle {
                     || (it == job && users.tenant == SITE)
                     || (it == SITE && users.tenant == users.owner)
             };
-            self.remains.iter().all(|it| is_own(it))
+            self.remains.iter().all(|it| is_own(it.tenant))
                 && (old.is_empty() || old.iter().any(|it| is_own(it.users.tenant)))
         })
     }
 
     /// Follows the end of a cleaning.
     pub(super) fn cleaned(&mut self) {
-        self.remains.extend(self.written.iter().map(|it| self.values[it].users.tenant));
+        self.remains.extend(self.written.iter().map(|it| self.values[it].users));
     }
 
     /// Gives the tenant what an operator has prepared.
@@ -224,14 +224,19 @@ impl Oracle {
         let gives_system = is_leased_out
             && !(is_for_third && to.lessee != to.owner)
             && running.iter().any(|it| self.values[it].users.have_tenant_of(old));
-        // A deployment that is leased out ends as if it had finished a moment earlier.
-        if gives_system && (self.remains.remove(SITE) | self.remains.remove(old.tenant)) {
-            self.remains.insert(new.tenant);
-        }
-        // The first owner may find the site's bytes, so they are its own from then on.
-        if old.owner == SITE && self.remains.remove(SITE) {
-            self.remains.insert(new.owner);
-        }
+        let heir = |it: &Holders| {
+            // A deployment that is leased out ends as if it had finished a moment earlier.
+            let is_given = gives_system && [SITE, old.tenant].contains(&it.tenant);
+            if is_given || (it.tenant == old.tenant && old.tenant == new.tenant) {
+                new
+            } else if old.owner == SITE && it.tenant == SITE {
+                // The first owner may find the site's bytes, so they are its own from then on.
+                Holders { tenant: new.owner, owner: new.owner }
+            } else {
+                *it
+            }
+        };
+        self.remains = self.remains.iter().map(heir).collect();
         for value in self.values.values_mut() {
             let is_attached = [Kind::Vlan, Kind::Vif, Kind::Volume].contains(&value.kind);
             let is_left =
@@ -300,8 +305,14 @@ impl Oracle {
                 }
             }
         }
-        let heirs = [(old.tenant, new.tenant), (old.owner, new.owner)];
-        let heir = |party: &Party| heirs.iter().find(|it| it.0 == *party).map_or(*party, |it| it.1);
+        // The bytes that an owner has left as an earlier lessee stay its own.
+        let heir = |it: &Holders| match it.tenant {
+            tenant if tenant == old.tenant || named.iter().any(|it| it.tenant == tenant) => new,
+            _ if it.owner != old.owner => *it,
+            tenant if tenant == old.owner => Holders { tenant: new.owner, owner: new.owner },
+            tenant if old.owner != SITE => Holders { tenant, owner: new.owner },
+            _ => *it,
+        };
         self.remains = self.remains.iter().map(heir).collect();
         if self.leased_to == Some(self.projects.lessee) {
             self.leased_to = Some(to.lessee).filter(|it| *it != SITE);

@@ -30,15 +30,32 @@ pub(super) fn transfers(
     node: &Node,
     heir: impl Fn(&Item, &Tenure) -> Option<Tenure>,
 ) -> Vec<Transfer> {
+    transfers_with(state, node, true, heir)
+}
+
+/// The tenure that a system serves, with or without regard to the node's allocation.
+fn served(state: &State, node: &Node, system: &Tenure, by_allocation: bool) -> Tenure {
+    match by_allocation {
+        true => state.served(node, system),
+        false => state.served(&Node { allocation: None, ..node.clone() }, system),
+    }
+}
+
+/// [`transfers`], after which the allocation's project may no longer have the allocation.
+fn transfers_with(
+    state: &State,
+    node: &Node,
+    keeps_allocation: bool,
+    heir: impl Fn(&Item, &Tenure) -> Option<Tenure>,
+) -> Vec<Transfer> {
     let mut all = BTreeMap::<_, BTreeSet<_>>::new();
     let system = state.deployments(node).next().filter(|_| state.occupies_disks(node));
     let heir_of_system = system.map(Item::System).and_then(|item| {
         let from = state.label(node, &item).iter().next()?;
         let to = heir(&item, from).filter(|to| to != from)?;
-        // A lessee's allocation goes to the heir too, so the system no longer serves that lessee.
-        let held = node.allocation.and_then(|id| state.allocation(id));
-        let is_lessees = from.is_lease() && held.is_some_and(|it| from.tenant.is(&it.spec.owner));
-        Some(if is_lessees { to } else { state.served(node, &to) })
+        // A lessee's system that goes to an owner serves no allocation, before or after.
+        let is_owners = from.is_lease() && to.owner != Party::Site;
+        Some(served(state, node, &to, keeps_allocation && !is_owners))
     });
     for item in state.items(node) {
         for from in state.label(node, &item).iter() {
@@ -150,13 +167,13 @@ fn explicit(state: &State, node: &Node, spec: NodeSpec, caller: Option<&str>) ->
     let is_free = state.deployments(node).next().is_none();
     let is_running =
         !givers.is_empty() && !awaits_erasure(node) && node.pending_deployment().is_none();
-    let mut all = transfers(state, node, |item, from| {
+    let heir = |keeps_allocation, item: &Item, from: &Tenure| {
         let is_prepared = is_free && item.can_be_prepared() && *from == old.prepared();
         if caller.is_some_and(|it| !from.admits(it)) {
             None
         } else if *item == Item::Data && old == new && is_running && caller.is_none() {
             // The instance or the allocation may name another project than at the deployment.
-            Some(state.served(node, &new))
+            Some(served(state, node, &new, keeps_allocation))
         } else if is_prepared {
             Some(if new.is_lease() { new.clone() } else { new.prepared() })
         } else if *item != Item::Preparation && givers.iter().any(|it| it.has_tenant_of(from)) {
@@ -168,8 +185,13 @@ fn explicit(state: &State, node: &Node, spec: NodeSpec, caller: Option<&str>) ->
             let is_owned = from.owner == old.owner && old.owner != Party::Site;
             is_owned.then(|| Tenure { tenant: from.tenant.clone(), owner: new.owner.clone() })
         }
-    });
+    };
+    let plan = |keeps| transfers_with(state, node, keeps, |item, from| heir(keeps, item, from));
+    let mut all = plan(true);
     let allocation = allocation_for_heir(state, node, &all);
+    if allocation.is_some() {
+        all = plan(false);
+    }
     if old != new {
         all.push(Transfer { from: old, to: new, items: [Item::History].into() });
     }

@@ -107,6 +107,13 @@ pub(super) fn sweep(state: &State, node: &Node, effects: &Effects) -> Events {
     let mut events = of_node(node, events);
     if ends(Item::Allocation) && state.has_foreign_allocation(node) {
         events.extend(released(node));
+        // A later lease to the allocation's project is not that allocation's.
+        let has_ended_lease =
+            node.deployment.is_none() && state.tenures(node).automatic_lessee.is_some();
+        events.extend(of_node(
+            node,
+            has_ended_lease.then_some(Event::AutomaticLesseeChanged { project: None }),
+        ));
     }
     events
 }
