@@ -65,6 +65,19 @@ impl BmcTarget {
     }
 }
 
+impl NodeSpec {
+    /// The host name or IP address of the node's BMC, in lower case and without brackets.
+    #[must_use]
+    pub fn bmc_host(&self) -> Option<String> {
+        let controller = BmcTarget::of(self)?.controller;
+        let host = match controller.strip_prefix('[') {
+            Some(rest) => rest.split(']').next(),
+            None => controller.split([':', '/']).next(),
+        };
+        host.map(str::to_owned)
+    }
+}
+
 fn endpoint(host: &str, port: Option<&str>) -> String {
     let host = match host.trim_matches(['[', ']']).parse() {
         Ok(IpAddr::V6(address)) => format!("[{address}]"),

@@ -10,13 +10,16 @@ use bessemer_domain::firmware::baseline::Baseline;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::node::observation::Observation;
 use bessemer_domain::node::{FieldChange, NodeSpec};
-use bessemer_domain::order::Action;
-use bessemer_domain::plan::RequestedStep;
+use bessemer_domain::order::{Action, Order};
+use bessemer_domain::plan::template::{TemplateKind, TemplateSpec};
+use bessemer_domain::plan::{RequestedStep, Step};
+use bessemer_domain::tenant::queries::check_change;
 use bessemer_domain::{CommandBody, Timestamp};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::occupants::restore;
+use crate::templates;
 use crate::world::{Outcome, World, deployment, requested};
 
 fn create(world: &mut World, number: u128, driver_info: Value) -> NodeId {
@@ -171,6 +174,34 @@ fn node_with_the_only_copy_of_a_password_is_deleted_once_that_was_read() {
     assert!(world.send(delete()).unwrap_err().to_string().contains("bessemer node password"));
     world.expect(CommandBody::RevealPassword { node });
     world.expect(delete());
+}
+
+#[test]
+fn bmc_host_ignores_the_spelling_of_the_address() {
+    for (address, host) in [
+        ("BMC.example.", "bmc.example"),
+        ("https://root@10.0.7.1:8443/proxy/redfish/v1", "10.0.7.1"),
+        ("http://[FD00:0::1]:8000", "fd00::1"),
+    ] {
+        let driver_info = [("redfish_address".to_owned(), address.into())].into_iter().collect();
+        let spec = NodeSpec { driver: "redfish".to_owned(), driver_info, ..NodeSpec::default() };
+        assert_eq!(spec.bmc_host().as_deref(), Some(host));
+    }
+}
+
+#[test]
+fn only_a_runbook_that_is_marked_public_lets_a_lessee_change_the_password() {
+    for public in [None, Some(true)] {
+        let mut world = World::available();
+        world.update(FieldChange::Lessee("red".to_owned())).unwrap();
+        world.update(FieldChange::Traits(["CUSTOM_BMC".parse().unwrap()].into())).unwrap();
+        let step = requested("management.rotate_password", 50);
+        let runbook = templates::spec(TemplateKind::Runbook, "CUSTOM_BMC", vec![step.clone()]);
+        templates::create(&mut world, 1, TemplateSpec { public, ..runbook }).unwrap();
+        let order = Order::new(world.subject, Action::Clean(vec![Step::asked_for(step)]));
+        let verdict = check_change(Some("red"), &world.state, world.subject, &order.into());
+        assert_eq!(verdict.is_ok(), public.is_some(), "{verdict:?}");
+    }
 }
 
 #[test]

@@ -225,6 +225,22 @@ async fn refused_password_leaves_the_old_one_and_quotes_the_rule() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn refusal_in_a_successful_response_is_quoted_and_costs_no_failed_login() {
+    let rack = Rack::start(1, 1).await;
+    rack.enroll().await;
+    let note = json!({"Message": "It is too simple.", "MessageSeverity": "Warning"});
+    rack.bmcs()[0].fail(
+        "PATCH",
+        200,
+        &json!({"Password@Message.ExtendedInfo": [note]}).to_string(),
+    );
+    rack.fails(&format!("node clean node-sn0 --plugin-steps {ROTATE} --wait"), "It is too simple.")
+        .await;
+    assert!(rack.bmcs()[0].service().account.rejected.is_empty());
+    rack.assert_login(0, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn vendors_table_enrolls_a_new_rack_and_sends_each_password_only_to_its_bmc() {
     let rack = Rack::start(1, 4).await;
     for (number, bmc) in rack.bmcs().iter().enumerate() {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::bmc::login::{self, Derivation, LENGTHS, LoginReport, PASSWORD_KEY};
-use crate::identity::BmcTarget;
 use crate::machine::decide::decision::Decision;
 use crate::machine::{Event, State, Subject};
 use crate::model::{Invalid, RequestError, Topic};
@@ -96,10 +95,8 @@ fn with_password(spec: &NodeSpec, sealed: &Value) -> NodeSpec {
     let text = |key: &str| spec.driver_info.get(key).and_then(Value::as_str);
     let is_same_user =
         text("ipmi_username").is_none_or(|name| Some(name) == login::username(&spec));
-    let controller = BmcTarget::of(&spec).map(|target| target.controller).unwrap_or_default();
     let is_same_bmc = text("ipmi_address").is_none_or(|address| {
-        let address = address.to_ascii_lowercase();
-        controller == address || controller.starts_with(&format!("{address}:"))
+        spec.bmc_host().is_some_and(|host| host.eq_ignore_ascii_case(address))
     });
     if is_same_user && is_same_bmc {
         spec.driver_info.remove("ipmi_password");

@@ -224,6 +224,18 @@ async fn tries_wrong_password_once_and_masks_it() {
 }
 
 #[tokio::test]
+async fn login_that_is_rejected_with_400_is_not_sent_again() {
+    let server = Server::start();
+    server.service().has_login = true;
+    let body = json!({"error": {"@Message.ExtendedInfo": [{"MessageId": "iLO.2.8.UnauthorizedLoginAttempt"}]}});
+    server.fail("POST", 400, &body.to_string());
+    let info = json!({"redfish_username": "admin", "redfish_password": "hunter2"});
+    let error = server.machine_with(&Redfish::default(), info).is_on().await.unwrap_err();
+    assert!(error.is_login_rejected(), "{error}");
+    assert!(server.service().account.rejected.is_empty());
+}
+
+#[tokio::test]
 async fn masks_iso_token_echoed_by_bmc() {
     let server = Server::start();
     server.fail("POST", 400, &refusal(&format!("cannot fetch {ISO}")));

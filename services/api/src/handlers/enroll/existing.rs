@@ -55,12 +55,7 @@ pub(super) fn moved(
     current: &NodeSpec,
     machine: &mut v1::EnrolledMachine,
 ) -> Vec<FieldChange> {
-    let host = |spec: &NodeSpec| {
-        let address = spec.driver_info.get(ADDRESS_KEY)?.as_str()?;
-        let address = address.split_once("://").map_or(address, |(_, rest)| rest);
-        let url = url::Url::parse(&format!("https://{address}")).ok()?;
-        Some(Value::from(url.host_str()?.trim_matches(['[', ']'])))
-    };
+    let host = |spec: &NodeSpec| spec.bmc_host().map(Value::from);
     let mut values =
         [ADDRESS_KEY, SYSTEM_KEY].map(|key| (key, given.driver_info.get(key).cloned())).to_vec();
     if current

@@ -205,10 +205,8 @@ fn route(context: &Context, node: &Node, own_iso: Option<&str>) -> Result<Route,
 
 /// `None` if the node names its BMC by a host name.
 fn bmc_address(node: &Node) -> Option<IpAddr> {
-    let address = node.spec.driver_info.get("redfish_address")?.as_str()?;
-    let address = address.split_once("://").map_or(address, |it| it.1);
-    let url = Url::parse(&format!("https://{address}")).ok()?;
-    url.host_str()?.trim_matches(['[', ']']).parse().ok()
+    node.spec.hardware_type().filter(|it| it.is_redfish())?;
+    node.spec.bmc_host()?.parse().ok()
 }
 
 async fn forget_agent(context: &Context, job: &Job) -> Result<(), Failure> {
