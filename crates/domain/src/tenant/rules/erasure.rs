@@ -164,8 +164,9 @@ impl State {
         let inherited = labels.map(|it| &it.system).filter(|it| !it.is_empty());
         let systems = self.deployments(node).map(|id| self.label(node, &Item::System(id)));
         let mut known: Vec<_> = systems.flat_map(Label::iter).collect();
-        // A lessee's system has all disks, whoever had them before its adoption.
-        if !known.iter().any(|it| it.is_lease()) {
+        // A lessee's system has all disks, whoever had them before its adoption. Only the label of
+        // the data knows the customer that another system has served.
+        if !known.iter().any(|it| it.is_lease()) && self.customer_of(node).is_some() {
             known.extend(self.label(node, &Item::Data).iter());
         }
         // What is inherited from an ended lease does not make the instance that lessee's.
