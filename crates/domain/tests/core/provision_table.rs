@@ -8,6 +8,24 @@ use bessemer_domain::node::{ProvisionState, TRANSITIONS, Trigger, Verb};
 
 use crate::generated::assert_stored;
 
+const INTRODUCTION: &str = "\
+# Provision states
+
+A node's *provision state* says where it is in its life. [Concepts](../guides/concepts.md#the-life-of-a-machine) explains the main states. This page lists every state, and every transition between two states. The names are Ironic's.
+
+A user starts some transitions with a command, such as `bessemer node deploy`. The others follow from the work:
+
+| transition | meaning |
+|---|---|
+| `done` | The operation has succeeded. |
+| `fail` | The operation has failed. |
+| `wait` | The conductor starts to wait for the machine's agent. |
+| `resume` | That wait has ended, and the conductor continues. |
+| `hold` | A step pauses the operation until a user runs `bessemer node unhold`. |
+| `stage` | An `available` node starts [staging an image](../guides/fast-deployments.md#staging), which passes through `cleaning`. |
+| `revert` | The node returns to its earlier state: to `available` after a staging has failed or was aborted, or to `active` when a user aborts a failed operation that has [destroyed nothing](../guides/safety.md#the-system-on-the-machine). |
+";
+
 fn table() -> String {
     let verbs = Verb::ALL.iter().copied().map(Trigger::Verb);
     let outcomes = [
@@ -34,15 +52,7 @@ fn table() -> String {
 
 /// Renders the transitions as `docs/reference/provision-states.md`.
 fn page() -> String {
-    let mut page = String::from(
-        "# Provision states\n\n\
-         Every state of a node and every move between them, written from the table that decides them. The names are \
-         Ironic's. A move is made by an operation of a user, such as `deploy`, or by how the work goes: `done`, `fail`, `wait` (the \
-         agent's turn), `resume` (the conductor's turn again), `hold` (a person's turn, which `unhold` ends). `stage` starts \
-         [staging an image](../guides/fast-deployments.md#staging), and `revert` ends one that failed or was aborted. \
-         `revert` to `active` is an `abort` after a failure that has [destroyed nothing](../guides/safety.md#the-system-on-the-machine).\n\n\
-         ```mermaid\nstateDiagram-v2\n",
-    );
+    let mut page = format!("{INTRODUCTION}\n```mermaid\nstateDiagram-v2\n");
     for row in TRANSITIONS {
         let (from, to) = (name(row.from), name(row.to));
         writeln!(page, "    {from} --> {to}: {}", row.trigger).unwrap();
