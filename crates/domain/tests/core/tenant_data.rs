@@ -107,6 +107,41 @@ fn system_that_was_adopted_for_a_lessee_opens_no_rebuild_to_the_owner() {
 }
 
 #[test]
+fn adopted_system_opens_no_rebuild_to_a_project_that_had_the_disks_before() {
+    let instance =
+        |it: &str| FieldChange::InstanceInfoKey("project_id".to_owned(), Some(json!(it)));
+    for returns_as in [FieldChange::Lessee("a".to_owned()), instance("a")] {
+        let mut world = World::available();
+        lease(&mut world, "a");
+        erases(&mut world, deploy());
+        assert!(!erases(&mut world, Action::Undeploy));
+        lease(&mut world, "");
+        world.update(instance("b")).unwrap();
+        for verb in [Action::Manage, Action::Adopt(deployment().into())] {
+            world.verb(verb).unwrap();
+            world.settle();
+        }
+        world.update(returns_as).unwrap();
+        let reset = [Part::ConfigDrive, Part::DeploySteps, Part::Options].into();
+        let verb = Action::Rebuild(deployment().into());
+        let order = CommandBody::from(Order::new(world.subject, verb));
+        let refusal = world.send(with(order, |it| it.reset = reset)).unwrap_err().to_string();
+        assert!(refusal.contains("earlier tenant's data"), "{refusal}");
+    }
+}
+
+#[test]
+fn adopted_instance_is_rebuilt_for_its_own_project() {
+    let mut world = World::available();
+    world.update(FieldChange::InstanceInfoKey("project_id".to_owned(), Some(json!("b")))).unwrap();
+    for verb in [Action::Manage, Action::Adopt(deployment().into())] {
+        world.verb(verb).unwrap();
+        world.settle();
+    }
+    assert!(!erases(&mut world, Action::Rebuild(deployment().into())));
+}
+
+#[test]
 fn node_without_automated_cleaning_is_never_erased() {
     let mut world = World::available();
     world.update(FieldChange::AutomatedClean(Some(false))).unwrap();

@@ -10,6 +10,8 @@
 //! | a rebuild for a new tenant | it is refused |
 //! | a project's console, medium or adoption | it is refused |
 
+use std::collections::BTreeSet;
+
 use crate::deployment::DeploymentSpec;
 use crate::machine::State;
 use crate::model::ids::{CommandId, PlanId};
@@ -150,6 +152,15 @@ impl State {
         plan
     }
 
+    /// Whether the label of the data tells which instance's project the system has served. An
+    /// adoption erases nothing, so the label may then also name a project that had the disks before.
+    fn data_names_customer(&self, node: &Node) -> bool {
+        let tenants = self.label(node, &Item::Data).iter().map(|it| &it.tenant);
+        let is_mixed = BTreeSet::from_iter(tenants.filter(|it| **it != Party::Site)).len() > 1;
+        self.customer_of(node).is_some()
+            && !(is_mixed && self.system(node).is_some_and(|it| it.is_adopted))
+    }
+
     /// Refuses a deployment in the place of another if it gives the disks to a new tenant. A rebuild
     /// erases no other disk, and only the caller knows whether their data should go with it.
     pub(crate) fn check_same_tenant(
@@ -164,9 +175,8 @@ impl State {
         let inherited = labels.map(|it| &it.system).filter(|it| !it.is_empty());
         let systems = self.deployments(node).map(|id| self.label(node, &Item::System(id)));
         let mut known: Vec<_> = systems.flat_map(Label::iter).collect();
-        // A lessee's system has all disks, whoever had them before its adoption. Only the label of
-        // the data knows the customer that another system has served.
-        if !known.iter().any(|it| it.is_lease()) && self.customer_of(node).is_some() {
+        // A lessee's system has all disks, whoever had them before its adoption.
+        if !known.iter().any(|it| it.is_lease()) && self.data_names_customer(node) {
             known.extend(self.label(node, &Item::Data).iter());
         }
         // What is inherited from an ended lease does not make the instance that lessee's.
