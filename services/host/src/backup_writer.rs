@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::{self, BufRead, Write};
 
 const COMPRESSED_VERSION: u32 = 2;
-const COMPRESSION_LEVEL: i32 = 7;
+/// zstd's default. Level 7 would take longer than the member needs to send the backup.
+const COMPRESSION_LEVEL: i32 = 3;
 
 /// Scripts read the header as a line of text. Python decodes a whole block of this size for that,
 /// and would fail on compressed bytes in it.

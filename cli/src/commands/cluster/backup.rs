@@ -1,8 +1,9 @@
 //! `bessemer cluster backup` and `restore`.
 
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Header, RestoreError, Restored, SoleMember};
@@ -13,6 +14,7 @@ use bessemer_proto::v1::BackupRequest;
 use bessemer_runtime::chain;
 use clap::Args;
 use serde_json::json;
+use tokio::task::spawn_blocking;
 use tonic::Streaming;
 
 use super::backup_series::Series;
@@ -98,18 +100,48 @@ impl Backup {
         series: Option<&Series>,
     ) -> Result<Header, Failure> {
         let unfinished = AtomicFile::beside(file)?;
-        loop {
+        let checking = loop {
             let out = unfinished.create()?;
             let slices = client.backup(BackupRequest {}).await?;
-            let Err(error) = receive(slices, &out, self.compress).await? else { break };
+            let (has_grown, grown) = sync_channel(1);
+            let path = unfinished.path().to_owned();
+            let file = File::open(&path).map_err(|error| unfinished.broken(&error))?;
+            let checking =
+                spawn_blocking(move || backup::verify_from(&path, Growing { file, grown }));
+            let Err(error) = receive(slices, &out, self.compress, has_grown).await? else {
+                break checking;
+            };
+            // The file's space is free only once the check has closed it.
+            checking.await.ok();
             let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
             if !is_full || !series.map_or(Ok(false), Series::make_room)? {
                 return Err(unfinished.broken(&error));
             }
-        }
-        let header = check(unfinished.path()).await?;
+        };
+        let header = checking
+            .await
+            .map_err(|error| Failure::failed(error.to_string()))?
+            .map_err(|damaged| Failure::failed(format!("the backup is damaged: {damaged}")))?;
         unfinished.finish()?;
         Ok(header)
+    }
+}
+
+/// Reads a file while it is written. It ends once the sender of `grown` is dropped.
+struct Growing {
+    file: File,
+    grown: Receiver<()>,
+}
+
+impl Read for Growing {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.file.read(buffer)? {
+                0 if self.grown.recv().is_ok() => {}
+                0 => return self.file.read(buffer),
+                count => return Ok(count),
+            }
+        }
     }
 }
 
@@ -118,6 +150,7 @@ async fn receive(
     mut slices: Streaming<bessemer_proto::v1::BackupResponse>,
     out: &File,
     compresses: bool,
+    has_grown: SyncSender<()>,
 ) -> Result<io::Result<()>, Failure> {
     let mut writer = BackupWriter::new(out, compresses);
     loop {
@@ -129,17 +162,10 @@ async fn receive(
         if let Err(error) = writer.write(&slice.slice) {
             return Ok(Err(error));
         }
+        // One unread notice is enough, and a check that has failed needs none.
+        has_grown.try_send(()).ok();
     }
     Ok(writer.finish().and_then(|()| out.sync_all()))
-}
-
-/// Verifies the whole backup file.
-async fn check(file: &Path) -> Result<Header, Failure> {
-    let path = file.to_owned();
-    let checked = tokio::task::spawn_blocking(move || backup::verify(&path)).await;
-    checked
-        .map_err(|error| Failure::failed(error.to_string()))?
-        .map_err(|damaged| Failure::failed(format!("the backup is damaged: {damaged}")))
 }
 
 fn show(session: &Session, file: &Path, header: &Header, size_bytes: u64) -> Result<(), Failure> {
@@ -173,7 +199,7 @@ impl Restore {
         let Self { file, data_dir, member_id, address } = self;
         let actor = session.actor.clone();
         let dir = data_dir.clone();
-        let restored = tokio::task::spawn_blocking(move || {
+        let restored = spawn_blocking(move || {
             let member = SoleMember { id: MemberId(member_id), address: &address };
             backup::restore(&file, &dir, member, &actor, Vec::new())
         })

@@ -7,8 +7,8 @@ use std::num::NonZeroU64;
 
 use bessemer_proto::v1::Event;
 use prost_types::Timestamp;
+use ring::digest::{Context, SHA256};
 use serde::de::IgnoredAny;
-use sha2::{Digest, Sha256};
 
 use super::record::Record;
 
@@ -98,17 +98,17 @@ impl Chain {
             let subject = event.subject.clone();
             return Err(ChainErrorKind::Sequence { subject, found: event.sequence, expected });
         }
-        let mut hasher = Sha256::new();
-        hasher.update(self.hash);
+        let mut hasher = Context::new(&SHA256);
+        hasher.update(&self.hash);
         hasher.update(&event.record);
-        let hash: [u8; 32] = hasher.finalize().into();
-        if event.hash != hash.as_slice() {
+        let hash = hasher.finish();
+        if event.hash != hash.as_ref() {
             let (told, computed) = (hex::encode(&event.hash), hex::encode(hash));
             return Err(ChainErrorKind::Hash { told, computed });
         }
         self.sequences.insert(event.subject.clone(), expected);
         self.revision = revision;
-        self.hash = hash;
+        self.hash.copy_from_slice(hash.as_ref());
         Ok(())
     }
 
@@ -225,6 +225,7 @@ impl std::str::FromStr for Witness {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use sha2::{Digest, Sha256};
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use sha2::{Digest, Sha256};
 
 /// The position of an event in the cluster's history: consecutive, from 1. 0 precedes the first
 /// event.
@@ -37,16 +37,21 @@ impl EventHash {
     /// hash.
     #[must_use]
     pub fn chain(&self, record: &[u8]) -> Self {
-        let mut hasher = Sha256::new();
-        hasher.update(self.0);
+        // On processors without SHA extensions, `ring` is twice as fast as `sha2`.
+        let mut hasher = Context::new(&SHA256);
+        hasher.update(&self.0);
         hasher.update(record);
-        Self(hasher.finalize().into())
+        let mut next = Self::default();
+        next.0.copy_from_slice(hasher.finish().as_ref());
+        next
     }
 }
 
 impl fmt::Display for EventHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(self.0))
+        let mut digits = [0; 64];
+        hex::encode_to_slice(self.0, &mut digits).map_err(|_| fmt::Error)?;
+        f.write_str(str::from_utf8(&digits).map_err(|_| fmt::Error)?)
     }
 }
 

@@ -20,7 +20,7 @@ use bessemer_domain::model::ids::{ClusterId, RestorationId};
 use bessemer_domain::{EventHash, Revision, Timestamp, Tip};
 use serde::{Deserialize, Serialize};
 
-pub use self::read::{Damage, DamagedBackup, read_state, verify};
+pub use self::read::{Damage, DamagedBackup, read_state, verify, verify_from};
 pub use self::restore::{RestoreError, Restored, SoleMember, restore};
 pub use self::survivor::Survivor;
 pub(crate) use self::write::write;
@@ -57,6 +57,17 @@ pub struct Header {
     pub members: Vec<(MemberId, MemberAddress)>,
     /// The version of the software that made it.
     pub software: String,
+}
+
+impl Header {
+    const fn tip(&self) -> Tip {
+        Tip { revision: self.revision, hash: self.hash }
+    }
+
+    /// The revisions of the events that follow.
+    fn revisions(&self) -> impl Iterator<Item = Revision> + use<> {
+        (self.after.unwrap_or_default().revision.0..self.revision.0).map(|it| Revision(it).next())
+    }
 }
 
 /// The last line.

@@ -3,10 +3,11 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::sync_channel;
 
 use bessemer_domain::migrate::Reader;
 use bessemer_domain::{ChainVerifier, Revision, SealedEvent, State, Tip};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 use super::{COMPRESSED_VERSION, FORMAT, Header, Trailer, VERSION, parse_hash};
 
@@ -17,6 +18,9 @@ const EVENT_BYTES_MAX: usize = 256 << 20;
 
 /// The batch size in which the caller receives events.
 const EVENTS_AT_ONCE_MAX: usize = 1024;
+
+/// The batches of lines that are read ahead of their verification.
+const BATCHES_AHEAD: usize = 2;
 
 /// Hexadecimal digits of a hash.
 const HASH_DIGITS: usize = 64;
@@ -63,54 +67,91 @@ pub enum Damage {
 /// # Errors
 /// If the backup is unreadable or damaged.
 pub fn verify(path: &Path) -> Result<Header, DamagedBackup> {
-    read(path, |_| Ok::<_, DamagedBackup>(())).map(|(header, _)| header)
+    verify_from(path, file(path)?)
 }
 
-/// As [`verify`], and also returns the state.
+/// As [`verify`], but reads `content`, which may follow a file that is still being written.
+///
+/// # Errors
+/// As [`verify`].
+pub fn verify_from(path: &Path, content: impl Read + Send) -> Result<Header, DamagedBackup> {
+    read(path, content, |_| Ok::<_, DamagedBackup>(())).map(|(header, _)| header)
+}
+
+/// The state in a backup whose digest is right. Unlike [`verify`] and a restore, this does not
+/// decode the events. Blocking.
 ///
 /// # Errors
 /// As [`verify`].
 pub fn read_state(path: &Path) -> Result<(Header, State), DamagedBackup> {
-    read(path, |_| Ok(())).map(|(header, reader)| (header, reader.into_state()))
+    let skip_events = |content| {
+        let (header, mut lines) = open(content)?;
+        header.revisions().try_for_each(|revision| lines.event(revision).map(drop))?;
+        let state = lines.rest(&header)?.into_state();
+        Ok((header, state))
+    };
+    // Only the events can tell where the damage is.
+    skip_events(file(path)?)
+        .or_else(|damage| verify(path).and(Err(DamagedBackup { path: path.to_owned(), damage })))
+}
+
+pub(super) fn file(path: &Path) -> Result<File, DamagedBackup> {
+    File::open(path).map_err(|error| DamagedBackup { path: path.to_owned(), damage: error.into() })
 }
 
 /// The header alone, which only [`read`] verifies.
 pub(super) fn unverified_header(path: &Path) -> Result<Header, DamagedBackup> {
     let damaged = |damage| DamagedBackup { path: path.to_owned(), damage };
-    Ok(open(path).map_err(damaged)?.0)
+    Ok(open(file(path)?).map_err(damaged)?.0)
 }
 
 /// Verifies a backup, and passes its events to `take` in order. They can be trusted only once this
-/// returns `Ok`.
+/// returns `Ok`. A second thread decompresses and digests the lines meanwhile.
 pub(super) fn read<E: From<DamagedBackup>>(
     path: &Path,
+    content: impl Read + Send,
     mut take: impl FnMut(Vec<SealedEvent>) -> Result<(), E>,
 ) -> Result<(Header, Reader), E> {
     let damaged = |damage| DamagedBackup { path: path.to_owned(), damage };
-    let (header, mut lines) = open(path).map_err(damaged)?;
+    let (header, mut lines) = open(content).map_err(damaged)?;
     let mut chain = ChainVerifier::after(header.after.unwrap_or_default());
-    while chain.tip().revision < header.revision {
-        let mut events = Vec::new();
-        while chain.tip().revision < header.revision && events.len() < EVENTS_AT_ONCE_MAX {
-            events.push(lines.event(&mut chain).map_err(damaged)?);
-        }
-        take(events)?;
-    }
-    let tip = Tip { revision: header.revision, hash: header.hash };
-    if chain.tip() != tip {
+    std::thread::scope(|scope| {
+        let (ahead, batches) = sync_channel(BATCHES_AHEAD);
+        let (mut revisions, lines) = (header.revisions(), &mut lines);
+        scope.spawn(move || {
+            loop {
+                let mut batch = Vec::new();
+                let mut next = revisions.by_ref().take(EVENTS_AT_ONCE_MAX);
+                let read = next.try_for_each(|it| lines.event(it).map(|line| batch.push(line)));
+                let is_last = batch.is_empty() || read.is_err();
+                if ahead.send((batch, read)).is_err() || is_last {
+                    return;
+                }
+            }
+        });
+        batches.into_iter().try_for_each(|(batch, read)| {
+            let events = batch.into_iter().map(|line| line.verify(&mut chain));
+            let events = events.collect::<Result<_, _>>().map_err(damaged)?;
+            read.map_err(damaged)?;
+            take(events)
+        })
+    })?;
+    if chain.tip() != header.tip() {
         let reason = format!("its hash does not match the header's, {}", header.hash);
         let (revision, line) = (header.revision, lines.line);
         return Err(damaged(Damage::Event { revision, line, reason }).into());
     }
-    let state = lines.state(tip).map_err(damaged)?;
-    lines.end().map_err(damaged)?;
+    let state = lines.rest(&header).map_err(damaged)?;
     Ok((header, state))
 }
 
+type Content<'a> = BufReader<Box<dyn Read + Send + 'a>>;
+
 /// The header, and the decompressed lines after it.
-fn open(path: &Path) -> Result<(Header, Lines<impl BufRead + use<>>), Damage> {
-    let lines_of = |from: Box<dyn Read>| Lines::new(BufReader::with_capacity(BUFFER_BYTES, from));
-    let mut lines = lines_of(Box::new(File::open(path)?));
+fn open<'a>(content: impl Read + Send + 'a) -> Result<(Header, Lines<Content<'a>>), Damage> {
+    let lines_of =
+        |from: Box<dyn Read + Send + 'a>| Lines::new(BufReader::with_capacity(BUFFER_BYTES, from));
+    let mut lines = lines_of(Box::new(content));
     let mut header = lines.header()?;
     if header.version == COMPRESSED_VERSION {
         lines = lines_of(Box::new(zstd::Decoder::with_buffer(lines.from)?));
@@ -122,17 +163,38 @@ fn open(path: &Path) -> Result<(Header, Lines<impl BufRead + use<>>), Damage> {
     Ok((header, lines))
 }
 
+/// The line of an event, before its verification.
+struct EventLine {
+    number: u64,
+    bytes: Vec<u8>,
+}
+
+impl EventLine {
+    fn verify(self, chain: &mut ChainVerifier) -> Result<SealedEvent, Damage> {
+        let Self { number: line, mut bytes } = self;
+        let revision = chain.tip().revision.next();
+        let refuse = |reason: String| Damage::Event { revision, line, reason };
+        let (hash, record) = bytes
+            .split_at_checked(HASH_DIGITS)
+            .and_then(|(hash, rest)| Some((parse_hash(hash)?, rest.strip_prefix(b" ")?)))
+            .ok_or_else(|| refuse("it is not a hash and a record".to_owned()))?;
+        let record = chain.take(record, hash).map_err(|error| refuse(error.to_string()))?;
+        bytes.drain(..=HASH_DIGITS);
+        Ok(SealedEvent { record, bytes, hash })
+    }
+}
+
 /// The lines of a backup, digested as they are read.
 struct Lines<R> {
     from: R,
-    sha256: Sha256,
+    sha256: Context,
     /// Number of the line that was read last, from 1.
     line: u64,
 }
 
 impl<R: BufRead> Lines<R> {
     fn new(from: R) -> Self {
-        Self { from, sha256: Sha256::new(), line: 0 }
+        Self { from, sha256: Context::new(&SHA256), line: 0 }
     }
 
     /// The next line, without its newline.
@@ -183,17 +245,16 @@ impl<R: BufRead> Lines<R> {
         Ok(header)
     }
 
-    fn event(&mut self, chain: &mut ChainVerifier) -> Result<SealedEvent, Damage> {
-        let revision = chain.tip().revision.next();
-        let line = self.next(EVENT_BYTES_MAX, || format!("event {revision}"))?;
-        self.digest(&line);
-        let refuse = |reason: String| Damage::Event { revision, line: self.line, reason };
-        let (hash, record) = line
-            .split_at_checked(HASH_DIGITS)
-            .and_then(|(hash, rest)| Some((parse_hash(hash)?, rest.strip_prefix(b" ")?)))
-            .ok_or_else(|| refuse("it is not a hash and a record".to_owned()))?;
-        let decoded = chain.take(record, hash).map_err(|error| refuse(error.to_string()))?;
-        Ok(SealedEvent { record: decoded, bytes: record.to_vec(), hash })
+    fn event(&mut self, revision: Revision) -> Result<EventLine, Damage> {
+        let bytes = self.next(EVENT_BYTES_MAX, || format!("event {revision}"))?;
+        self.digest(&bytes);
+        Ok(EventLine { number: self.line, bytes })
+    }
+
+    /// The state and the digest, which follow the events.
+    fn rest(&mut self, header: &Header) -> Result<Reader, Damage> {
+        let state = self.state(header.tip())?;
+        self.end().map(|()| state)
     }
 
     fn state(&mut self, tip: Tip) -> Result<Reader, Damage> {
@@ -213,7 +274,7 @@ impl<R: BufRead> Lines<R> {
         let line = self.next(BUFFER_BYTES, missing)?;
         let trailer: Trailer =
             serde_json::from_slice(&line).map_err(|_| Damage::Short { missing: missing() })?;
-        let found = hex::encode(self.sha256.clone().finalize());
+        let found = hex::encode(self.sha256.clone().finish());
         if trailer.sha256 != found {
             return Err(Damage::Digest { expected: trailer.sha256, found });
         }

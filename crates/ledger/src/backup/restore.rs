@@ -13,7 +13,7 @@ use openraft::Membership;
 use uuid::Uuid;
 
 use super::Header;
-use super::read::{DamagedBackup, read, unverified_header};
+use super::read::{DamagedBackup, file, read, unverified_header};
 use crate::change::check_address;
 use crate::data_dir::{self, RESTORING};
 use crate::machine::old_level;
@@ -147,7 +147,7 @@ pub(super) fn fill(
     let dropped = unverified_header(backup)?.after.unwrap_or_default();
     let store = Store::open(dir, CACHE_BYTES, FILE_BYTES)?;
     store.skip_to(dropped)?;
-    let (header, reader) = read(backup, |events| {
+    let (header, reader) = read(backup, file(backup)?, |events| {
         store.wait_for_room()?;
         store.add(events).map_err(RestoreError::from)
     })?;

@@ -7,7 +7,7 @@ use bessemer_domain::{EventHash, Revision, SealedEvent, State, Tip};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -49,7 +49,7 @@ pub(crate) fn write(
     };
     let (slices, written) = mpsc::channel(SLICES_WAITING_MAX);
     let writing = tokio::task::spawn_blocking(move || {
-        let sink = Sink { slices, sha256: Sha256::new() };
+        let sink = Sink { slices, sha256: Context::new(&SHA256) };
         write_all(&store, &state, &unstored, &header, BufWriter::with_capacity(SLICE_BYTES, sink))
     });
     // End the stream with any error, so that a partial backup is not mistaken for a complete one.
@@ -108,8 +108,8 @@ fn write_all(
     unstored.iter().try_for_each(|event| write_event(&mut out, event.hash, &event.bytes))?;
     serde_json::to_writer(&mut out, state).map_err(io::Error::from)?;
     out.write_all(b"\n")?;
-    let mut sink = out.into_inner().map_err(io::IntoInnerError::into_error)?;
-    let sha256 = hex::encode(sink.sha256.finalize_reset());
+    let sink = out.into_inner().map_err(io::IntoInnerError::into_error)?;
+    let sha256 = hex::encode(sink.sha256.clone().finish());
     let mut trailer = serde_json::to_vec(&Trailer { sha256 }).map_err(io::Error::from)?;
     trailer.push(b'\n');
     sink.send(trailer.into())?;
@@ -125,7 +125,7 @@ fn write_event(out: &mut impl Write, hash: EventHash, record: &[u8]) -> io::Resu
 /// Hashes the written bytes, and sends them to the stream.
 struct Sink {
     slices: mpsc::Sender<Bytes>,
-    sha256: Sha256,
+    sha256: Context,
 }
 
 impl Sink {

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use bessemer_domain::{FeatureLevel, State};
 use bessemer_runtime::chain;
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use sha2::{Digest, Sha256};
 
 use super::local::Converted;
 use crate::entry::Conversion;
@@ -57,7 +57,7 @@ pub(super) fn encode(converted: Converted, term: u64) -> io::Result<(Conversion,
     out.write_all(b"\n")?;
     serde_json::to_writer(&mut out, &state)?;
     let content = out.into_inner().map_err(io::IntoInnerError::into_error)?.finish()?;
-    let sha256 = hex::encode(Sha256::digest(&content));
+    let sha256 = hex::encode(digest(&SHA256, &content));
     Ok((Conversion { level: FeatureLevel::CURRENT, term, base, sha256 }, content))
 }
 
@@ -115,7 +115,7 @@ fn read(path: &Path, conversion: &Conversion) -> io::Result<(Additions, State)> 
 }
 
 fn check(conversion: &Conversion, content: &[u8]) -> io::Result<()> {
-    if hex::encode(Sha256::digest(content)) == conversion.sha256 {
+    if hex::encode(digest(&SHA256, content)) == conversion.sha256 {
         return Ok(());
     }
     Err(io::Error::new(io::ErrorKind::InvalidData, "its digest is not the recorded one"))

@@ -10,8 +10,8 @@ use std::sync::PoisonError;
 
 use bessemer_domain::migrate::Reader;
 use bessemer_domain::{State, Tip};
+use ring::digest::{Context, SHA256, digest};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::Store;
@@ -117,7 +117,7 @@ impl Store {
             self.tree().corrupt(format!("snapshot {}", snapshot.path.display()), reason)
         };
         let bytes = fs::read(&snapshot.path).map_err(|error| refuse(error.to_string()))?;
-        if hex::encode(Sha256::digest(&bytes)) != snapshot.record.sha256 {
+        if hex::encode(digest(&SHA256, &bytes)) != snapshot.record.sha256 {
             return Err(refuse("its digest is not the recorded one".to_owned()));
         }
         let state = Reader::decode(&bytes).map_err(|error| refuse(error.to_string()))?;
@@ -141,7 +141,7 @@ impl Store {
             serde_json::to_writer(&mut writer, state)?;
             let digesting = writer.into_inner().map_err(io::IntoInnerError::into_error)?;
             digesting.file.sync_all()?;
-            Ok((digesting.bytes, hex::encode(digesting.sha256.finalize())))
+            Ok((digesting.bytes, hex::encode(digesting.sha256.finish())))
         };
         let (size_bytes, sha256) = write().map_err(|error| {
             // The partial file may have filled the disk.
@@ -254,13 +254,13 @@ impl IncomingSnapshot {
 /// Hashes and counts the written bytes.
 struct Digesting {
     file: File,
-    sha256: Sha256,
+    sha256: Context,
     bytes: u64,
 }
 
 impl Digesting {
     fn new(file: File) -> Self {
-        Self { file, sha256: Sha256::new(), bytes: 0 }
+        Self { file, sha256: Context::new(&SHA256), bytes: 0 }
     }
 }
 

@@ -92,7 +92,8 @@ impl EventRecord {
     /// If the bytes are not a record that this version knows: a newer version wrote them, or the
     /// disk is damaged.
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
-        serde_json::from_slice(bytes)
+        // One check of all bytes for UTF-8 is faster than one for each string.
+        serde_json::from_str(str::from_utf8(bytes).map_err(serde::de::Error::custom)?)
     }
 }
 

@@ -102,7 +102,8 @@ impl State {
     /// # Errors
     /// If the bytes are not a state of this feature level.
     pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
-        let mut parser = serde_json::Deserializer::from_slice(json);
+        let json = str::from_utf8(json).map_err(serde::de::Error::custom)?;
+        let mut parser = serde_json::Deserializer::from_str(json);
         // Version 0.1.0 has stored nodes whose values are nested up to the parser's limit.
         parser.disable_recursion_limit();
         let state = Deserialize::deserialize(&mut parser)?;
