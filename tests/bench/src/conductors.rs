@@ -71,7 +71,7 @@ async fn measure(nodes: usize, conductors: usize) -> anyhow::Result<Cost> {
             .await?;
     let before =
         (Instant::now(), cpu_seconds(&cluster.members)?, cpu_seconds(&cluster.conductors)?);
-    fleet::for_all(nodes, |number| fleet::enrol(&cluster.client, number, true)).await?;
+    fleet::for_all(nodes, |number| fleet::enrol(&cluster.client, number)).await?;
     fleet::manage(&cluster.client, nodes).await?;
     Ok(Cost {
         seconds: before.0.elapsed().as_secs_f64(),

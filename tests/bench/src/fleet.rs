@@ -105,7 +105,7 @@ async fn live(nodes: usize) -> anyhow::Result<FleetCost> {
     let client = &Client::new(&[url])?.with_actor("bench");
 
     let begin = Instant::now();
-    for_all(nodes, |number| enrol(client, number, true)).await?;
+    for_all(nodes, |number| enrol(client, number)).await?;
     let enrolled = Instant::now();
     manage(client, nodes).await?;
     provide(client, nodes).await?;
@@ -178,7 +178,7 @@ pub(crate) async fn for_all<F: Future<Output = anyhow::Result<()>>>(
     stream::iter((0..nodes).map(call)).buffer_unordered(CLIENTS).try_collect().await
 }
 
-pub(crate) async fn enrol(client: &Client, number: usize, is_cleaned: bool) -> anyhow::Result<()> {
+pub(crate) async fn enrol(client: &Client, number: usize) -> anyhow::Result<()> {
     let [.., a, b, c] = number.to_be_bytes();
     let driver_info = prost_struct([("disk_bytes", IMAGE_BYTES.to_string().as_str())]);
     let request = CreateNodeRequest {
@@ -186,7 +186,6 @@ pub(crate) async fn enrol(client: &Client, number: usize, is_cleaned: bool) -> a
         spec: Some(NodeSpec {
             driver: "fake".to_owned(),
             driver_info: Some(driver_info),
-            automated_clean: (!is_cleaned).then_some(false),
             ..NodeSpec::default()
         }),
         port_addresses: vec![format!("52:54:00:{a:02x}:{b:02x}:{c:02x}")],

@@ -1,8 +1,11 @@
-//! A very large fleet on three members: enrolled, verified and deployed with an interface that writes nothing. Then the
-//! operations whose cost depends on the size of the state.
+//! A very large fleet on three members and on switches: enrolled, verified and deployed with an interface that writes
+//! nothing. Then, beside a rollout, the operations whose cost depends on the size of the state.
 //!
 //! There is no peer. Each figure is printed as soon as it is known; compare those of two sizes.
 
+mod racks;
+
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -34,12 +37,17 @@ pub(crate) async fn run(Arguments { nodes, conductors }: Arguments) -> anyhow::R
         Cluster::start(&Options { members: 3, conductors, nats: false, ..Options::default() })
             .await?;
     let client = &cluster.client;
-    timed("enrol", fleet::for_all(nodes, |number| fleet::enrol(client, number, false))).await?;
+    racks::configure(&cluster).await?;
+    timed("enrol", fleet::for_all(nodes, |number| racks::enrol(client, number))).await?;
     timed("verify", fleet::manage(client, nodes)).await?;
     timed("provide", fleet::provide(client, nodes)).await?;
     let deployment =
         DeploymentSpec { deploy_interface: "noop".to_owned(), ..DeploymentSpec::default() };
     timed("deploy", fleet::deploy(client, nodes, &deployment)).await?;
+    let switch_requests = racks::SWITCH_REQUESTS.load(Ordering::Relaxed);
+    ensure!(switch_requests >= nodes, "the switches got only {switch_requests} requests");
+    timed("start of a rollout", racks::start_rollout(client, nodes)).await?;
+    println!("switch requests: {switch_requests}");
     println!("events: {}", client.get_status(GetStatusRequest {}).await?.revision);
     println!(
         "leases lost: {}",
@@ -71,11 +79,8 @@ async fn list(cluster: &Cluster, nodes: usize) -> anyhow::Result<()> {
     })
     .await?;
     timed("node list", async {
-        let output = tokio::process::Command::from(cluster.command(&[1], &["node", "list"])?)
-            .output()
-            .await?;
-        let lines = String::from_utf8_lossy(&output.stdout).lines().count();
-        ensure!(lines > nodes, "{lines} lines: {}", String::from_utf8_lossy(&output.stderr));
+        let lines = racks::command(cluster, &["node", "list"]).await?.lines().count();
+        ensure!(lines > nodes, "the list has only {lines} lines");
         Ok(())
     })
     .await
@@ -87,6 +92,8 @@ async fn restart(cluster: &mut Cluster, nodes: usize) -> anyhow::Result<()> {
     let client = cluster.client_of(&[follower as u64 + 1])?;
     timed("snapshot", async { Ok(client.take_snapshot(TakeSnapshotRequest {}).await.map(drop)?) })
         .await?;
+    let peak = largest_rss_bytes(&cluster.members)?;
+    println!("members, with the list and the snapshot: at most {} each", mebibytes(peak));
     cluster.members[follower].kill();
     cluster.members[follower].restart()?;
     let read = async || {
