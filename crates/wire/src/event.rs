@@ -1,27 +1,50 @@
 //! Events: stored records and their hashes.
 
 use bessemer_domain::model::JsonMap;
-use bessemer_domain::{ErrorKind, EventHash, EventRecord, RequestError, SealedEvent};
+use bessemer_domain::{ErrorKind, EventHash, EventRecord, RequestError, SealedEvent, Timestamp};
 use bessemer_proto::v1;
 use prost::bytes::Bytes;
+use serde::Deserialize;
 
 use crate::{mask, redact, time, words};
 
+/// The fields of a record by which a reader filters. Decoding the event's data would take most of
+/// the time of an export.
+#[derive(Deserialize)]
+struct Envelope {
+    revision: u64,
+    subject: String,
+    sequence: u64,
+    at: Timestamp,
+    actor: String,
+    command_id: String,
+    event: Kind,
+}
+
+#[derive(Deserialize)]
+struct Kind {
+    r#type: String,
+}
+
 /// A stored event as a message: its record byte for byte, with the fields a reader filters by beside it.
-#[must_use]
-pub fn to_proto(record: &EventRecord, stored: Bytes, hash: EventHash) -> v1::Event {
-    v1::Event {
-        revision: record.revision.0,
-        subject: record.subject.to_string(),
-        sequence: record.sequence,
-        at: Some(time::to_proto(record.at)),
-        actor: record.actor.clone(),
-        command_id: record.command_id.to_string(),
-        r#type: record.event.name().to_owned(),
+///
+/// # Errors
+/// If the bytes are not a record.
+pub fn to_proto(stored: Bytes, hash: EventHash) -> Result<v1::Event, serde_json::Error> {
+    let Envelope { revision, subject, sequence, at, actor, command_id, event } =
+        serde_json::from_slice(&stored)?;
+    Ok(v1::Event {
+        revision,
+        subject,
+        sequence,
+        at: Some(time::to_proto(at)),
+        actor,
+        command_id,
+        r#type: event.r#type,
         record: stored,
         hash: hash.0.to_vec().into(),
         masked: false,
-    }
+    })
 }
 
 /// The event with any secrets masked. Its record remains decodable.
@@ -135,7 +158,7 @@ mod tests {
     #[test]
     fn events_round_trip() {
         let sealed = sealed();
-        let shown = to_proto(&sealed.record, sealed.bytes.clone().into(), sealed.hash);
+        let shown = to_proto(sealed.bytes.clone().into(), sealed.hash).unwrap();
         assert_eq!((shown.revision, shown.r#type.as_str()), (1, "cluster.initialised"));
         assert_eq!(from_proto(&shown).unwrap(), sealed);
     }
@@ -168,10 +191,11 @@ mod tests {
     #[test]
     fn rejects_damaged_event() {
         let sealed = sealed();
-        let mut shown = to_proto(&sealed.record, sealed.bytes.clone().into(), sealed.hash);
+        let mut shown = to_proto(sealed.bytes.clone().into(), sealed.hash).unwrap();
         shown.hash = shown.hash.slice(..31);
         assert!(matches!(from_proto(&shown).unwrap_err().kind(), ErrorKind::Stored { .. }));
-        let shown = to_proto(&sealed.record, Bytes::from_static(b"{}"), sealed.hash);
+        let hash = sealed.hash.0.to_vec().into();
+        let shown = v1::Event { record: Bytes::from_static(b"{}"), hash, ..Default::default() };
         assert!(matches!(from_proto(&shown).unwrap_err().kind(), ErrorKind::Stored { .. }));
     }
 

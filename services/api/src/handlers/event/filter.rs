@@ -54,14 +54,16 @@ impl Filter {
 }
 
 pub(crate) fn message(stored: &StoredEvent) -> Result<v1::Event, RequestError> {
-    Ok(event::to_proto(&record(stored)?, stored.record.clone(), stored.hash))
+    event::to_proto(stored.record.clone(), stored.hash).map_err(|error| undecodable(stored, &error))
 }
 
 pub(crate) fn record(stored: &StoredEvent) -> Result<EventRecord, RequestError> {
-    EventRecord::decode(&stored.record).map_err(|error| {
-        tracing::error!(revision = %stored.revision, %error, "a stored event does not decode");
-        ErrorKind::Stored { what: format!("event {} does not decode", stored.revision) }.into()
-    })
+    EventRecord::decode(&stored.record).map_err(|error| undecodable(stored, &error))
+}
+
+fn undecodable(stored: &StoredEvent, error: &serde_json::Error) -> RequestError {
+    tracing::error!(revision = %stored.revision, %error, "a stored event does not decode");
+    ErrorKind::Stored { what: format!("event {} does not decode", stored.revision) }.into()
 }
 
 /// Refuses a type that no event has, and names the closest one.
