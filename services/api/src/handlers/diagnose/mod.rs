@@ -17,13 +17,17 @@ mod settings;
 mod site;
 
 use std::collections::HashSet;
+use std::num::NonZero;
+use std::sync::Arc;
+use std::thread::available_parallelism;
 use std::time::{Duration, SystemTime};
 
+use bessemer_domain::node::Node;
 use bessemer_domain::site::HostState;
 use bessemer_domain::{ErrorKind, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, unusable_keys};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 
 use self::examine::examine;
 use self::finding::{Finding, Severity};
@@ -36,7 +40,7 @@ use crate::upstream;
 
 impl Api {
     pub(crate) async fn get_diagnosis(
-        &self,
+        self: &Arc<Self>,
         requester: &Requester,
         _request: v1::GetDiagnosisRequest,
     ) -> Result<v1::Diagnosis, RequestError> {
@@ -81,7 +85,7 @@ impl Api {
             members,
             conductors: self.conductors(),
             processes: versions.processes,
-            nodes: self.nodes_with_problems().await?,
+            nodes: self.nodes_with_problems(&state).await?,
             images,
             has_quorum,
             has_hosts: !hosts.is_empty(),
@@ -162,22 +166,34 @@ impl Api {
         digests.map(|digests| digests.len()).ok_or(NoCache { errors })
     }
 
-    async fn nodes_with_problems(&self) -> Result<Vec<v1::Node>, RequestError> {
-        let state = self.ledger.state();
-        let mut nodes = Vec::new();
-        for node in state.nodes() {
-            let mut node =
-                self.listed(None, &state, node, Shown { problems: true, config_drive: false });
-            // These are large, and no check reads them.
-            if let Some(status) = &mut node.status {
-                status.deployment = None;
-                status.inventory = None;
-                status.plan = None;
-            }
-            nodes.push(node);
-            tokio::task::coop::consume_budget().await;
+    /// Checks the nodes on all processors, and never on the ledger's thread.
+    async fn nodes_with_problems(
+        self: &Arc<Self>,
+        state: &State,
+    ) -> Result<Vec<v1::Node>, RequestError> {
+        let threads = available_parallelism().map_or(1, NonZero::get);
+        let count = state.nodes().count().div_ceil(threads);
+        let parts = (0..threads).map(|part| {
+            let (api, state) = (Arc::clone(self), state.clone());
+            tokio::task::spawn_blocking(move || {
+                let nodes = state.nodes().skip(part * count).take(count);
+                Vec::from_iter(nodes.map(|node| api.with_problems(&state, node)))
+            })
+        });
+        let parts = try_join_all(parts).await.map_err(|_| ErrorKind::Stopping)?;
+        Ok(parts.into_iter().flatten().collect())
+    }
+
+    fn with_problems(&self, state: &State, node: &Node) -> v1::Node {
+        let mut node =
+            self.listed(None, state, node, Shown { problems: true, config_drive: false });
+        // These are large, and no check reads them.
+        if let Some(status) = &mut node.status {
+            status.deployment = None;
+            status.inventory = None;
+            status.plan = None;
         }
-        Ok(nodes)
+        node
     }
 }
 
