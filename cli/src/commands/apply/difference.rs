@@ -189,23 +189,26 @@ pub(super) fn wanted_spec(machine: &Machine, node: &Node) -> NodeSpec {
         spec.interfaces = current.chain(spec.interfaces).collect();
     }
     if machine.verifies_certificate
-        && json(node)["spec"]["driver_info"]["redfish_verify_ca"] == false
+        && node.spec.iter().any(|it| json(it)["driver_info"]["redfish_verify_ca"] == false)
     {
         spec.driver_info
             .get_or_insert_default()
             .fields
             .insert("redfish_verify_ca".to_owned(), to_proto(&true.into()));
     }
+    // A manifest of kind `Node` replaces the whole value of each field that it names.
+    if !machine.named.is_empty() {
+        return spec;
+    }
     let capabilities_of = |spec: &NodeSpec| {
         let properties = json(spec)["properties"].as_object().cloned().unwrap_or_default();
         (capabilities(&properties).unwrap_or_default(), properties.get("capabilities").cloned())
     };
     let (wanted, _) = capabilities_of(&spec);
-    let (current, as_stored) = capabilities_of(&node.spec.clone().unwrap_or_default());
-    // A manifest of kind `Node` replaces the whole value of each field that it names.
-    if wanted.is_empty() || !machine.named.is_empty() {
+    if wanted.is_empty() {
         return spec;
     }
+    let (current, as_stored) = capabilities_of(&node.spec.clone().unwrap_or_default());
     let mut merged = current.clone();
     merged.remove("secure_boot");
     merged.extend(wanted);

@@ -84,8 +84,12 @@ impl Manifest {
         Ok(Self { place, kind, name, namespace, labels, body, legacy_body, is_legacy: false })
     }
 
-    /// The manifest as the first release read it, if it could.
+    /// The manifest as the first release read it, if it could. `None` also if the reading cannot
+    /// differ: a `Node` names no Secret.
     pub(super) fn to_legacy(&self) -> Option<Self> {
+        if self.kind == "Node" && self.legacy_body.as_object() == Some(&self.body) {
+            return None;
+        }
         let legacy = Self::read(self.place.clone(), self.legacy_body.clone(), Value::Null).ok()?;
         Some(Self { is_legacy: true, ..legacy })
     }
@@ -154,10 +158,14 @@ fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Fai
         ))
         .hint(format!("bessemer node import {file}")));
     }
-    let bodies = yaml::documents(text).map_err(|(number, reason)| {
+    let (bodies, legacy_bodies) = std::thread::scope(|scope| {
+        let legacy = scope.spawn(|| yaml::legacy_documents(text));
+        (yaml::documents(text), legacy.join().unwrap_or_else(|it| std::panic::resume_unwind(it)))
+    });
+    let bodies = bodies.map_err(|(number, reason)| {
         Failure::refused(format!("{file}, document {number} is not valid YAML: {reason}"))
     })?;
-    let mut legacy_bodies = yaml::legacy_documents(text).into_iter();
+    let mut legacy_bodies = legacy_bodies.into_iter();
     for (body, number) in bodies.into_iter().zip(1..) {
         let legacy = legacy_bodies.next().unwrap_or_default();
         let place = format!("{file}, document {number}");
