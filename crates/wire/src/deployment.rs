@@ -35,10 +35,10 @@ pub fn to_proto(deployment: &Deployment) -> v1::Deployment {
         image: deployment.image.as_ref().map(resolved_image_to_proto),
         write: deployment.write.as_ref().map(write_report_to_proto),
         container: deployment.container.as_ref().map(container::pinned_to_proto),
-        install: deployment.install.as_ref().map(container::report_to_proto),
+        install: deployment.install.as_deref().map(container::report_to_proto),
         ks_template: deployment.ks_template.clone().unwrap_or_default(),
         addresses: deployment.addresses.iter().flatten().map(ToString::to_string).collect(),
-        installer: deployment.installer.as_ref().map(installation::report_to_proto),
+        installer: deployment.installer.as_deref().map(installation::report_to_proto),
     }
 }
 

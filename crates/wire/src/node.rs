@@ -79,7 +79,7 @@ fn spec_to_proto(spec: &NodeSpec, automatic_lessee: bool) -> v1::NodeSpec {
         protected_reason: spec.protected.clone().unwrap_or_default(),
         retired: spec.retired.is_some(),
         retired_reason: spec.retired.clone().unwrap_or_default(),
-        interfaces: spec.interfaces.clone(),
+        interfaces: (*spec.interfaces).clone(),
         instance_name: spec.instance_name.clone(),
         disable_power_off: spec.disable_power_off,
         boot_device_persistent: spec.boot_device_persistent,

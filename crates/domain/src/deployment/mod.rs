@@ -76,13 +76,13 @@ pub struct Deployment {
     pub container: Option<PinnedContainer>,
     /// The report on the container's installation, once it has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub install: Option<InstallReport>,
+    pub install: Option<Box<InstallReport>>,
     /// The installer's kickstart template, once it is loaded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ks_template: Option<String>,
     /// The installer's latest report since the machine was booted into it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub installer: Option<InstallerReport>,
+    pub installer: Option<Box<InstallerReport>>,
     /// The addresses from which the deployed system reported in, if it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addresses: Option<Vec<std::net::IpAddr>>,

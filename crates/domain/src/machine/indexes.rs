@@ -138,10 +138,14 @@ impl Indexes {
         old: Option<&NodeSpec>,
         new: Option<&NodeSpec>,
     ) {
-        if let Some(old) = old.and_then(BmcTarget::of) {
+        let [old, new] = [old, new].map(|spec| spec.and_then(BmcTarget::of));
+        if old == new {
+            return;
+        }
+        if let Some(old) = old {
             self.nodes_by_bmc.remove(&(old, id));
         }
-        if let Some(new) = new.and_then(BmcTarget::of) {
+        if let Some(new) = new {
             self.nodes_by_bmc.insert((new, id));
         }
     }

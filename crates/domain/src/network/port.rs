@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use crate::model::Invalid;
+use crate::model::Shared;
 use crate::model::ids::{NodeId, NodeName, PortId, PortgroupId};
 use crate::model::json::{JsonMap, set_key};
 use crate::network::Link;
@@ -43,8 +44,12 @@ impl FromStr for MacAddress {
 
 impl fmt::Display for MacAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [a, b, c, d, e, g] = self.0;
-        write!(f, "{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{g:02x}")
+        // Every check of a node's network formats several, and `write!` is slow with widths.
+        let mut text = [b':'; 17];
+        for (byte, digits) in self.0.into_iter().zip(text.chunks_mut(3)) {
+            hex::encode_to_slice([byte], &mut digits[..2]).map_err(|_| fmt::Error)?;
+        }
+        f.write_str(str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }
 }
 
@@ -82,7 +87,8 @@ pub struct PortSpec {
     /// The name of the physical network that the port is connected to. May be empty.
     pub physical_network: String,
     /// Arbitrary client metadata.
-    pub extra: JsonMap,
+    #[cfg_attr(test, schemars(with = "JsonMap"))]
+    pub extra: Shared<JsonMap>,
     /// An optional name, unique among ports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<NodeName>,
@@ -118,7 +124,7 @@ impl PortSpec {
             address,
             pxe_enabled: true,
             physical_network: String::new(),
-            extra: JsonMap::new(),
+            extra: Shared::default(),
             name: None,
             description: String::new(),
             portgroup: None,
@@ -278,7 +284,7 @@ impl PortChange {
             Self::Address(to.address),
             Self::PxeEnabled(to.pxe_enabled),
             Self::PhysicalNetwork(to.physical_network),
-            Self::Extra(to.extra),
+            Self::Extra((*to.extra).clone()),
             Self::Name(to.name),
             Self::Description(to.description),
             Self::Portgroup(to.portgroup),
@@ -302,7 +308,7 @@ impl PortChange {
             Self::Address(to) => spec.address = *to,
             Self::PxeEnabled(to) => spec.pxe_enabled = *to,
             Self::PhysicalNetwork(to) => spec.physical_network.clone_from(to),
-            Self::Extra(to) => spec.extra.clone_from(to),
+            Self::Extra(to) => spec.extra = to.clone().into(),
             Self::ExtraKey(key, to) => set_key(&mut spec.extra, key, to.as_ref()),
             Self::Name(to) => spec.name.clone_from(to),
             Self::Description(to) => spec.description.clone_from(to),

@@ -133,7 +133,7 @@ impl NodeSpec {
                 DeployInterface::ALL.iter().map(|it| it.as_str()).filter(|it| *it != "fake");
             return refuse("deploy", "fake", &others.collect::<Vec<_>>());
         }
-        for (kind, name) in &self.interfaces {
+        for (kind, name) in &*self.interfaces {
             let known: Vec<_> = match kind.as_str() {
                 "boot" => BOOT_ALIASES.iter().map(|(alias, _)| *alias).collect(),
                 _ => implementations(&self.driver, kind).collect(),

@@ -128,7 +128,7 @@ fn unknown_key(key: &NodeKey, specs: &[&NodeSpec]) -> Option<(String, bool)> {
         return None;
     }
     let mut known = BTreeSet::new();
-    for (name, value) in specs.iter().flat_map(|spec| &spec.extra) {
+    for (name, value) in specs.iter().flat_map(|spec| &*spec.extra) {
         known.insert(name.clone());
         let inner = Value::as_object(value).into_iter().flat_map(|it| it.keys());
         known.extend(inner.map(|it| format!("{name}.{it}")));

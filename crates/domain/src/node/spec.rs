@@ -11,6 +11,7 @@ use crate::boot::BootInterface;
 use crate::deployment::DeployInterface;
 use crate::disk::RaidConfig;
 use crate::model::Invalid;
+use crate::model::Shared;
 use crate::model::ids::{ChassisId, NodeId, NodeName};
 use crate::model::json::{JsonMap, set_key, text_of};
 use crate::model::json_limits::check_change;
@@ -51,7 +52,8 @@ pub struct NodeSpec {
     /// The project that owns the node.
     pub owner: String,
     /// Free-form metadata for the caller.
-    pub extra: JsonMap,
+    #[cfg_attr(test, schemars(with = "JsonMap"))]
+    pub extra: Shared<JsonMap>,
     /// The project that leases the node.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub lessee: String,
@@ -70,7 +72,8 @@ pub struct NodeSpec {
     pub chassis: Option<ChassisId>,
     /// The node's traits.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub traits: BTreeSet<Trait>,
+    #[cfg_attr(test, schemars(with = "BTreeSet<Trait>"))]
+    pub traits: Shared<BTreeSet<Trait>>,
     /// The arrays that the clean step `create_configuration` creates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_raid_config: Option<RaidConfig>,
@@ -86,7 +89,8 @@ pub struct NodeSpec {
     pub retired: Option<String>,
     /// The chosen implementations of Ironic's other interfaces, by kind.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub interfaces: BTreeMap<String, String>,
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
+    pub interfaces: Shared<BTreeMap<String, String>>,
     /// The name of the instance. Cleared by `undeploy`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub instance_name: String,
@@ -315,14 +319,14 @@ impl FieldChange {
             Self::EraseDevices(to) => spec.erase_devices = *to,
             Self::Description(to) => spec.description.clone_from(to),
             Self::Owner(to) => spec.owner.clone_from(to),
-            Self::Extra(to) => spec.extra.clone_from(to),
+            Self::Extra(to) => spec.extra = to.clone().into(),
             Self::ExtraKey(key, to) => set_key(&mut spec.extra, key, to.as_ref()),
             Self::Lessee(to) => spec.lessee.clone_from(to),
             Self::Shard(to) => spec.shard.clone_from(to),
             Self::ParentNode(to) => spec.parent_node = *to,
             Self::BootDevice(to) => spec.boot_device = *to,
             Self::Chassis(to) => spec.chassis = *to,
-            Self::Traits(to) => spec.traits.clone_from(to),
+            Self::Traits(to) => spec.traits = to.clone().into(),
             Self::Trait(one, true) => drop(spec.traits.insert(one.clone())),
             Self::Trait(one, false) => drop(spec.traits.remove(one)),
             Self::TargetRaidConfig(to) => spec.target_raid_config.clone_from(to),
@@ -335,7 +339,7 @@ impl FieldChange {
                 drop(spec.interfaces.insert(kind.clone(), name.clone()))
             }
             Self::Interface(kind, None) => drop(spec.interfaces.remove(kind)),
-            Self::Interfaces(to) => spec.interfaces.clone_from(to),
+            Self::Interfaces(to) => spec.interfaces = to.clone().into(),
             Self::InstanceName(to) => spec.instance_name.clone_from(to),
             Self::DisablePowerOff(to) => spec.disable_power_off = *to,
             Self::BootDevicePersistent(to) => spec.boot_device_persistent = *to,

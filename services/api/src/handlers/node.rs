@@ -39,9 +39,10 @@ use crate::handlers::{project, rescue};
 
 impl Api {
     fn mistakes_of(&self, requester: &Requester, node: NodeId, written: &[String]) -> Vec<String> {
-        let state = self.ledger.state();
-        let of_node = |it| mistakes::of_node(requester.who.project(), &state, it, written);
-        state.node(node).map(of_node).unwrap_or_default()
+        self.ledger.look(|state| {
+            let of_node = |it| mistakes::of_node(requester.who.project(), state, it, written);
+            state.node(node).map(of_node).unwrap_or_default()
+        })
     }
 
     pub(crate) async fn delete_node(

@@ -97,7 +97,7 @@ impl Collection for Ports {
         patched
             .available_for_dynamic_portgroup
             .take_if(|it| *it && stored.is_none() && view.is_restricted());
-        if *view.extra_of(found) == patched.extra {
+        if *view.extra_of(found) == *patched.extra {
             patched.extra.clone_from(&found.spec.extra);
         }
     }

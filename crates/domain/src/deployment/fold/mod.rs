@@ -111,7 +111,7 @@ pub(crate) fn fold_status(deployment: &mut Deployment, change: &NodeChange<'_>) 
         Event::InstallerReported { status, message } => {
             let report =
                 InstallerReport { status: *status, message: message.clone(), at: change.at() };
-            deployment.installer = Some(report);
+            deployment.installer = Some(Box::new(report));
         }
         Event::AgentReset {} => deployment.installer = None,
         Event::ImageDigestRecorded { digest } => {
@@ -123,7 +123,7 @@ pub(crate) fn fold_status(deployment: &mut Deployment, change: &NodeChange<'_>) 
         Some(StepResult::Image(image)) => deployment.image = Some(image.clone()),
         Some(StepResult::Written(report)) => deployment.write = Some(report.clone()),
         Some(StepResult::Pinned(container)) => deployment.container = Some(container.clone()),
-        Some(StepResult::Installed(report)) => deployment.install = Some(report.clone()),
+        Some(StepResult::Installed(report)) => deployment.install = Some(Box::new(report.clone())),
         Some(StepResult::Kickstart(template)) => deployment.ks_template = Some(template.clone()),
         _ => {}
     }

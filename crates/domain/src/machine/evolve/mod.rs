@@ -4,6 +4,8 @@ mod clock;
 
 use std::sync::Arc;
 
+use uuid::Uuid;
+
 use crate::machine::record::{NodeChange, NodeRecord};
 use crate::machine::{Event, EventRecord, Restored, SealedEvent, State, Subject, Tip};
 use crate::model::EventHash;
@@ -44,7 +46,29 @@ impl State {
         subject: Subject,
         event: Event,
     ) -> SealedEvent {
-        let record = EventRecord {
+        let record = self.next_record(actor, command_id, subject, event);
+        let bytes = record.encode();
+        let hash = self.tip.hash.chain(&bytes);
+        let sealed = SealedEvent { record, bytes, hash };
+        self.evolve(&sealed);
+        sealed
+    }
+
+    /// Folds an event into a copy of the state that is only examined, and so needs no hashes.
+    pub(crate) fn suppose(&mut self, subject: Subject, event: Event) {
+        let record = self.next_record("", CommandId::new(Uuid::nil()), subject, event);
+        self.evolve_subject(&record, self.tip.hash);
+        self.tip.revision = record.revision;
+    }
+
+    fn next_record(
+        &self,
+        actor: &str,
+        command_id: CommandId,
+        subject: Subject,
+        event: Event,
+    ) -> EventRecord {
+        EventRecord {
             revision: self.tip.revision.next(),
             sequence: self.version_of(&subject) + 1,
             subject,
@@ -52,12 +76,7 @@ impl State {
             actor: actor.to_owned(),
             command_id,
             event,
-        };
-        let bytes = record.encode();
-        let hash = self.tip.hash.chain(&bytes);
-        let sealed = SealedEvent { record, bytes, hash };
-        self.evolve(&sealed);
-        sealed
+        }
     }
 
     /// Folds an event into a read-only state that has only some subjects, and so no tip. A

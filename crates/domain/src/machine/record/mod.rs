@@ -102,15 +102,13 @@ impl NodeRecord {
         change: &NodeChange<'_>,
         fold: impl FnOnce(&mut Parts, &mut Node),
     ) {
-        let mut parts = self.parts.take().map(Arc::unwrap_or_clone).unwrap_or_default();
+        let parts = Arc::make_mut(self.parts.get_or_insert_default());
         let node = Arc::make_mut(&mut self.node);
-        fold(&mut parts, node);
+        fold(parts, node);
         parts.network.shrink();
         node.version = change.record.sequence;
         node.updated_at = change.record.at;
-        if parts != *Parts::empty() {
-            self.parts = Some(Arc::new(parts));
-        }
+        self.shrink();
     }
 
     /// Frees parts that are all empty.

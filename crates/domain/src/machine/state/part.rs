@@ -1,9 +1,6 @@
 //! Shares: partial states with only some subjects, and the changes that keep them current.
 
-use uuid::Uuid;
-
 use crate::machine::{Event, EventRecord, State, Subject, Tip};
-use crate::model::ids::CommandId;
 use crate::model::{EventHash, Invalid};
 use crate::node::Node;
 use crate::resource::fold::copy_entry;
@@ -47,7 +44,7 @@ impl State {
         // The cleaning that follows an undeployment can have a runbook.
         after.templates = self.templates.clone();
         for (_, event) in events.iter().filter(|(other, _)| other == subject) {
-            after.seal("", CommandId::new(Uuid::nil()), subject.clone(), event.clone());
+            after.suppose(subject.clone(), event.clone());
         }
         let before = self.node(*id).filter(|_| after.node(*id).is_some()).ok_or_else(no_order)?;
         Ok((before, after))

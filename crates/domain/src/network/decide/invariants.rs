@@ -1,11 +1,8 @@
 //! Refuses a change whose resulting state newly breaks the isolation of tenants. A state that
 //! breaks it already can still be changed, and so repaired.
 
-use uuid::Uuid;
-
 use crate::machine::{CommandBody, Event, State, Subject};
 use crate::model::Invalid;
-use crate::model::ids::CommandId;
 use crate::network::rules::isolation::{conflicts, has_other_claims, network_for_former_user};
 use crate::node::Node;
 use crate::site::SiteChange;
@@ -28,7 +25,7 @@ pub(crate) fn check(
     }
     let mut after = state.clone();
     for (subject, event) in events {
-        after.seal("", CommandId::new(Uuid::nil()), subject.clone(), event.clone());
+        after.suppose(subject.clone(), event.clone());
     }
     let refusal = |node: &Node, finding: &str| {
         Invalid::new("node", &node.label(), format!("cannot be changed in this way: {finding}"))

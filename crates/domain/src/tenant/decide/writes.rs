@@ -77,7 +77,7 @@ impl Writes<'_> {
     fn change_fields(&mut self, id: NodeId, new: &NodeSpec) {
         let old = self.state.node(id).map(|it| &*it.spec);
         let info = changed_keys(old.map(|it| &it.instance_info), &new.instance_info);
-        let extra = changed_keys(old.map(|it| &it.extra), &new.extra);
+        let extra = changed_keys(old.map(|it| &*it.extra), &new.extra);
         let old_name = old.map_or("", |it| &it.instance_name);
         let name = (!["", old_name].contains(&&*new.instance_name)).then_some(Item::InstanceName);
         for item in info.map(Item::InstanceInfo).chain(extra.map(Item::Extra)).chain(name) {

@@ -148,7 +148,7 @@ impl<'s, 'n> View<'s, 'n> {
     /// The `extra` of one of the node's ports, without the VLANs of another tenant.
     #[must_use]
     pub fn extra_of(self, port: &Port) -> Cow<'_, JsonMap> {
-        let mut extra = Cow::Borrowed(&port.spec.extra);
+        let mut extra = Cow::Borrowed(&*port.spec.extra);
         if !self.admits(&Item::Switchport(port.id)) {
             extra.to_mut().remove(SWITCHPORT);
         }

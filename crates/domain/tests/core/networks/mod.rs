@@ -55,7 +55,7 @@ fn port_id(world: &World) -> PortId {
 /// Adds a `manageable` node with one port, and makes it the subject.
 fn add_node(world: &mut World, number: u8, interface: &str, switch_port: Option<&str>) {
     world.subject = NodeId::new(Uuid::from_u128(0x100 + u128::from(number)));
-    let interfaces = [("network".to_owned(), interface.to_owned())].into();
+    let interfaces = [("network".to_owned(), interface.to_owned())].into_iter().collect();
     let spec = Box::new(NodeSpec { driver: "fake".to_owned(), interfaces, ..NodeSpec::default() });
     world.expect(CommandBody::CreateNode {
         node: world.subject,

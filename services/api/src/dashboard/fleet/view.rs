@@ -54,7 +54,7 @@ impl View {
     /// The keys to group by: those that nodes have in `extra`, and then the fields.
     pub(super) fn keys(&self, state: &State) -> Vec<String> {
         let mut extra = BTreeSet::new();
-        for (key, value) in state.nodes().flat_map(|node| &node.spec.extra) {
+        for (key, value) in state.nodes().flat_map(|node| &*node.spec.extra) {
             match value {
                 Value::Object(inner) => {
                     extra.extend(inner.keys().map(|it| format!("extra.{key}.{it}")))

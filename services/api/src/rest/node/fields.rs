@@ -156,7 +156,7 @@ fn reason(reason: Option<&str>) -> FieldValue<'_> {
 
 /// A node's traits, as a list.
 pub(super) fn traits(node: &Node) -> FieldValue<'_> {
-    texts(&node.spec.traits)
+    texts(&*node.spec.traits)
 }
 
 fn interface<'a>(node: &'a Node, field: &str) -> FieldValue<'a> {

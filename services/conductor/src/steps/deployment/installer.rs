@@ -197,7 +197,7 @@ async fn validate(ksvalidator: &Path, text: &str) -> Result<(), Failure> {
 pub(crate) async fn run(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let heard = async |least| {
         let said = |state: &bessemer_domain::State| {
-            let report = state.node(job.node)?.deployment.as_ref()?.installer.clone()?;
+            let report = *state.node(job.node)?.deployment.as_ref()?.installer.clone()?;
             (report.status >= least).then_some(report)
         };
         context.cluster.replica.until(said).await

@@ -230,7 +230,7 @@ pub(super) fn create_rollout(run: &mut Run) {
             step["step"] = "bios.apply_configuration".into();
             step["args"] = json!({"settings": [{"name": "ProcTurboMode", "value": "Enabled"}]});
         }
-        let traits = run.state.nodes().flat_map(|node| &node.spec.traits);
+        let traits = run.state.nodes().flat_map(|node| &*node.spec.traits);
         let runbook = json!({
             "kind": "runbook",
             "name": "CUSTOM_RESTART",

@@ -54,7 +54,7 @@ pub(super) fn set_up(run: &mut Run) {
             owner: OWNERS[0].to_owned(),
             lessee: run.pick(&LESSEES).to_owned(),
             automated_clean: Some(run.chance(60)),
-            interfaces: [("network".to_owned(), interface.to_owned())].into(),
+            interfaces: [("network".to_owned(), interface.to_owned())].into_iter().collect(),
             ..NodeSpec::default()
         };
         spec.driver_info.extend(run.chance(50).then(|| ("fast_track".to_owned(), true.into())));
