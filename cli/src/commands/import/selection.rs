@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::error::Error;
 
 use bessemer_domain::node::HardwareType;
 use bessemer_domain::selector::{Field, Selector};
@@ -18,7 +19,7 @@ pub(super) struct Selection {
     #[arg(long = "node", value_name = "NODE")]
     nodes: Vec<NodeRange>,
     /// Import only the nodes that match in Ironic, as in `extra.rack=r1,state!=enroll`
-    #[arg(long, value_name = "SELECTOR", conflicts_with = "nodes")]
+    #[arg(long, value_name = "SELECTOR", conflicts_with = "nodes", value_parser = selector)]
     select: Option<Selector>,
 }
 
@@ -39,19 +40,61 @@ impl Selection {
             return Err(Failure::refused(format!("--node: Ironic has no node `{missing}`")));
         }
         nodes.retain(|node| wanted.is_empty() || names(node).any(|it| wanted.contains(it)));
-        let Some(selector) = &self.select else { return Ok(nodes) };
-        if let Some(field) = [Field::Failed, Field::ObserveOnly, Field::Drift]
-            .iter()
-            .find(|it| selector.mentions(**it))
-        {
-            let name = field.as_str();
-            return Err(Failure::refused(format!("--select: Ironic's nodes have no `{name}`")));
-        }
         nodes.retain(|node| self.selector_matches(node));
-        if nodes.is_empty() {
+        if self.select.is_some() && nodes.is_empty() {
             return Err(Failure::refused("no node of Ironic matches --select"));
         }
         Ok(nodes)
+    }
+}
+
+/// A key that Ironic lacks would be missing on every node, so its negation would select them all.
+fn selector(text: &str) -> Result<Selector, Box<dyn Error + Send + Sync>> {
+    let selector: Selector = text.parse()?;
+    match Field::ALL.iter().find(|it| selector.mentions(**it) && key_in_ironic(**it).is_none()) {
+        Some(field) => Err(UnknownInIronic { field: *field }.into()),
+        None => Ok(selector),
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "Ironic's nodes have no `{}`; select by a key such as `state`, `owner`, `lessee` or `extra.rack`",
+    field.as_str()
+)]
+struct UnknownInIronic {
+    field: Field,
+}
+
+const fn key_in_ironic(field: Field) -> Option<&'static str> {
+    match field {
+        Field::State => Some("provision_state"),
+        Field::Trait => Some("traits"),
+        Field::Chassis => Some("chassis_uuid"),
+        Field::Allocated => Some("instance_uuid"),
+        Field::Name
+        | Field::Driver
+        | Field::ResourceClass
+        | Field::ConductorGroup
+        | Field::Conductor
+        | Field::Owner
+        | Field::Lessee
+        | Field::Shard
+        | Field::ParentNode
+        | Field::Fault
+        | Field::Health
+        | Field::Maintenance
+        | Field::Protected
+        | Field::Retired => Some(field.as_str()),
+        Field::Failed
+        | Field::ObserveOnly
+        | Field::Drift
+        | Field::Alert
+        | Field::Availability
+        | Field::Tenant
+        | Field::Gpus
+        | Field::Allocation
+        | Field::Group => None,
     }
 }
 
@@ -66,16 +109,13 @@ fn matches(selector: &Selector, node: &Value) -> bool {
 }
 
 fn values(node: &Value, field: Field) -> Vec<Cow<'_, str>> {
-    let value = match field {
-        Field::State => &node["provision_state"],
-        Field::Trait => &node["traits"],
-        Field::Chassis => &node["chassis_uuid"],
-        Field::Allocated => return vec![node["instance_uuid"].is_string().to_string().into()],
-        Field::Maintenance | Field::Protected | Field::Retired => {
-            return vec![(node[field.as_str()] == true).to_string().into()];
-        }
-        _ => &node[field.as_str()],
-    };
+    let value = key_in_ironic(field).map_or(&Value::Null, |key| &node[key]);
+    if field == Field::Allocated {
+        return vec![value.is_string().to_string().into()];
+    }
+    if [Field::Maintenance, Field::Protected, Field::Retired].contains(&field) {
+        return vec![(*value == true).to_string().into()];
+    }
     let listed = value.as_array().into_iter().flatten();
     let own_name =
         value.as_str().filter(|_| field == Field::Driver).and_then(HardwareType::named_in_ironic);
@@ -88,6 +128,20 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn selector_refuses_keys_that_ironic_lacks() {
+        for (text, key) in [
+            ("tenant!=prod", "tenant"),
+            ("state=active,!allocation", "allocation"),
+            ("group!=training", "group"),
+            ("failed=false", "failed"),
+        ] {
+            let refusal = selector(text).unwrap_err().to_string();
+            assert!(refusal.starts_with(&format!("Ironic's nodes have no `{key}`")), "{refusal}");
+        }
+        assert_eq!(selector("lessee!=prod,extra.tenant=a").unwrap().requirements.len(), 2);
+    }
 
     #[test]
     fn selector_reads_ironics_field_names() {
