@@ -183,7 +183,7 @@ impl Watch {
         let effect = if damps {
             "a reading is recorded only once it is stable"
         } else {
-            "each change is an event unless damp_flapping_bmcs is set"
+            "each change is an event, because damp_flapping_bmcs is false"
         };
         let warning = self.flaps().get(&node.id).filter(|it| it.is_flapping).map(|_| {
             format!(
