@@ -431,7 +431,7 @@ mod tests {
             reinstalls: false,
             verifies_certificate: false,
             usage: Usage::Free,
-            legacy_deployment: None,
+            legacy_deployment: Default::default(),
             ports: vec!["52:54:00:00:00:01".to_owned()],
             deployment: Some(DeploymentSpec {
                 boot_iso: "http://a/b".into(),

@@ -5,27 +5,53 @@
 //! reading, and an upgrade must not rebuild them. This reading is only compared, never deployed.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 use bessemer_proto::v1::DeploymentSpec;
 
-use super::manifest::Manifest;
+use super::manifest::{self, Manifest};
 use super::secrets::Secrets;
 use super::{Wanted, metal3, native};
 
-/// Sets `legacy_deployment` wherever the legacy reading of a manifest is valid.
+/// The files of a run. They are parsed again only if a machine has a digest of that release.
+#[derive(Debug, Default, PartialEq)]
+struct Files {
+    texts: Vec<Arc<String>>,
+    deployments: OnceLock<BTreeMap<String, DeploymentSpec>>,
+}
+
+/// The deployment of one manifest.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct LegacyDeployment {
+    files: Arc<Files>,
+    name: String,
+}
+
+impl LegacyDeployment {
+    /// `None` if the manifest has none, or was not valid for that release.
+    pub(super) fn get(&self) -> Option<&DeploymentSpec> {
+        self.files.deployments.get_or_init(|| deployments(&self.files.texts)).get(&self.name)
+    }
+}
+
+/// Sets `legacy_deployment` of all machines and claims.
 pub(super) fn add_deployments(wanted: &mut Wanted, manifests: &[Manifest]) {
-    let manifests: Vec<_> = manifests.iter().filter_map(Manifest::to_legacy).collect();
-    let secrets = Secrets::without_namespaces(&manifests);
-    let mut by_name: BTreeMap<_, _> = manifests
-        .iter()
-        .filter_map(|manifest| Some((&manifest.name, deployment(manifest, &secrets)?)))
-        .collect();
+    let mut texts: Vec<_> = manifests.iter().map(|it| Arc::clone(&it.file_text)).collect();
+    texts.dedup_by(|one, other| Arc::ptr_eq(one, other));
+    let files = Arc::new(Files { texts, deployments: OnceLock::new() });
+    let named = |name: &str| LegacyDeployment { files: Arc::clone(&files), name: name.to_owned() };
     for machine in &mut wanted.machines {
-        machine.legacy_deployment = by_name.remove(&machine.name);
+        machine.legacy_deployment = named(&machine.name);
     }
     for claim in &mut wanted.claims {
-        claim.legacy_deployment = by_name.remove(&claim.name);
+        claim.legacy_deployment = named(&claim.name);
     }
+}
+
+fn deployments(texts: &[Arc<String>]) -> BTreeMap<String, DeploymentSpec> {
+    let manifests: Vec<_> = texts.iter().flat_map(manifest::legacy_documents).collect();
+    let secrets = Secrets::without_namespaces(&manifests);
+    manifests.iter().filter_map(|it| Some((it.name.clone(), deployment(it, &secrets)?))).collect()
 }
 
 fn deployment(manifest: &Manifest, secrets: &Secrets) -> Option<DeploymentSpec> {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use rayon::prelude::*;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
@@ -21,9 +23,9 @@ pub(crate) struct Manifest {
     pub(super) labels: BTreeMap<String, String>,
     /// The whole document.
     pub(super) body: Map<String, Value>,
-    /// The document as the first release parsed it; null if it could not.
-    legacy_body: Value,
-    /// Whether `body` is that legacy reading.
+    /// The text of the whole file.
+    pub(super) file_text: Arc<String>,
+    /// Whether `body` is the document as the first release parsed it.
     pub(super) is_legacy: bool,
 }
 
@@ -70,7 +72,7 @@ impl Manifest {
         (if self.namespace.is_empty() { "default" } else { &self.namespace }, &self.name)
     }
 
-    fn read(place: String, body: Value, legacy_body: Value) -> Result<Self, Failure> {
+    fn read(place: String, body: Value, file_text: &Arc<String>) -> Result<Self, Failure> {
         let head: Head = Head::deserialize(&body).map_err(|error| {
             Failure::refused(format!("{place} is not a manifest: {}", without_value(&error)))
         })?;
@@ -81,17 +83,8 @@ impl Manifest {
         };
         let Head { kind, metadata: Metadata { name, namespace, labels } } = head;
         let namespace = namespace.unwrap_or_default();
-        Ok(Self { place, kind, name, namespace, labels, body, legacy_body, is_legacy: false })
-    }
-
-    /// The manifest as the first release read it, if it could. `None` also if the reading cannot
-    /// differ: a `Node` names no Secret.
-    pub(super) fn to_legacy(&self) -> Option<Self> {
-        if self.kind == "Node" && self.legacy_body.as_object() == Some(&self.body) {
-            return None;
-        }
-        let legacy = Self::read(self.place.clone(), self.legacy_body.clone(), Value::Null).ok()?;
-        Some(Self { is_legacy: true, ..legacy })
+        let file_text = Arc::clone(file_text);
+        Ok(Self { place, kind, name, namespace, labels, body, file_text, is_legacy: false })
     }
 
     /// Deserializes the value of `key`. Unknown fields must be errors, or they would be silently
@@ -134,12 +127,17 @@ fn is_unrelated(body: &Value) -> bool {
 
 /// All documents of all files.
 pub(crate) fn read(files: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
-    let mut manifests = Vec::new();
+    let mut texts = Vec::new();
     for file in files {
         let shown = file.display().to_string();
         let text = input::file_or_stdin(file, MANIFEST_BYTES_MAX)
             .map_err(|error| Failure::refused(format!("cannot read {shown}: {error}")))?;
-        documents(&shown, &text, &mut manifests)?;
+        texts.push((shown, Arc::new(text)));
+    }
+    let parsed: Vec<_> = texts.par_iter().map(|(file, text)| parse(file, text)).collect();
+    let mut manifests = Vec::new();
+    for ((file, text), bodies) in texts.iter().zip(parsed) {
+        manifests.extend(documents(file, text, bodies?)?);
     }
     if manifests.is_empty() {
         return Err(Failure::refused("the input contains no manifest"));
@@ -147,7 +145,7 @@ pub(crate) fn read(files: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
     Ok(manifests)
 }
 
-fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Failure> {
+fn parse(file: &str, text: &str) -> Result<Vec<Value>, Failure> {
     let first = bessemer_runtime::text::entries(text).next().map_or("", |(_, line)| line);
     if first.contains([',', ';', '\t'])
         && !first.contains([':', '{', '['])
@@ -158,46 +156,53 @@ fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Fai
         ))
         .hint(format!("bessemer node import {file}")));
     }
-    let (bodies, legacy_bodies) = std::thread::scope(|scope| {
-        let legacy = scope.spawn(|| yaml::legacy_documents(text));
-        (yaml::documents(text), legacy.join().unwrap_or_else(|it| std::panic::resume_unwind(it)))
-    });
-    let bodies = bodies.map_err(|(number, reason)| {
+    yaml::documents(text).map_err(|(number, reason)| {
         Failure::refused(format!("{file}, document {number} is not valid YAML: {reason}"))
-    })?;
-    let mut legacy_bodies = legacy_bodies.into_iter();
+    })
+}
+
+fn documents(file: &str, text: &Arc<String>, bodies: Vec<Value>) -> Result<Vec<Manifest>, Failure> {
+    let mut manifests = Vec::new();
     for (body, number) in bodies.into_iter().zip(1..) {
-        let legacy = legacy_bodies.next().unwrap_or_default();
         let place = format!("{file}, document {number}");
-        match body.get("items").and_then(Value::as_array) {
-            _ if body.is_null() => {}
-            _ if is_unrelated(&body) => {
-                let kind = body["kind"].as_str().unwrap_or_default();
-                eprintln!(
-                    "{}",
-                    crate::output::escaped(&format!(
-                        "note: {place} is skipped: a {kind} describes no machine"
-                    ))
-                );
-            }
-            // `kubectl get -o yaml` wraps several objects in a list.
-            Some(items) if body["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) => {
-                for (index, item) in items.iter().enumerate().filter(|(_, it)| !is_unrelated(it)) {
-                    let legacy = legacy["items"][index].clone();
-                    into.push(Manifest::read(place.clone(), item.clone(), legacy)?);
-                }
-            }
-            Some(_) | None => into.push(Manifest::read(place, body, legacy)?),
+        if is_unrelated(&body) {
+            let kind = body["kind"].as_str().unwrap_or_default();
+            let note = format!("note: {place} is skipped: a {kind} describes no machine");
+            eprintln!("{}", crate::output::escaped(&note));
+        }
+        for object in objects(body) {
+            manifests.push(Manifest::read(place.clone(), object, text)?);
         }
     }
-    Ok(())
+    Ok(manifests)
+}
+
+/// The manifests of a file as the first release read them, without those that it could not read.
+pub(super) fn legacy_documents(text: &Arc<String>) -> impl Iterator<Item = Manifest> {
+    let objects = yaml::legacy_documents(text).into_iter().flat_map(objects);
+    let manifests = objects.filter_map(|body| Manifest::read(String::new(), body, text).ok());
+    manifests.map(|manifest| Manifest { is_legacy: true, ..manifest })
+}
+
+/// The objects of a document that `apply` reads. `kubectl get -o yaml` wraps several in a list.
+fn objects(mut body: Value) -> Vec<Value> {
+    let is_list = body["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
+    let mut objects = match body.get_mut("items") {
+        Some(Value::Array(items)) if is_list => std::mem::take(items),
+        _ => vec![body],
+    };
+    objects.retain(|it| (is_list || !it.is_null()) && !is_unrelated(it));
+    objects
+}
+
+#[cfg(test)]
+fn try_of(text: &str) -> Result<Vec<Manifest>, Failure> {
+    documents("m.yaml", &Arc::new(text.to_owned()), parse("m.yaml", text)?)
 }
 
 #[cfg(test)]
 pub(super) fn of(text: &str) -> Vec<Manifest> {
-    let mut manifests = Vec::new();
-    documents("m.yaml", text, &mut manifests).unwrap();
-    manifests
+    try_of(text).unwrap()
 }
 
 #[cfg(test)]
@@ -219,7 +224,7 @@ mod tests {
         for (text, said) in
             [("a: [", "is not valid YAML"), ("kind: Node", "`metadata`"), ("7", "not a manifest")]
         {
-            let error = documents("m.yaml", text, &mut Vec::new()).unwrap_err().to_string();
+            let error = try_of(text).unwrap_err().to_string();
             assert!(error.contains("m.yaml, document 1") && error.contains(said), "{error}");
         }
     }

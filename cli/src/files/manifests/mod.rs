@@ -12,8 +12,10 @@ mod secrets;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_proto::v1::{DeploymentSpec, NodeSpec};
+use rayon::prelude::*;
 
 pub(crate) use self::host_firmware::{FirmwareUpdate, FirmwareWork, HostFirmware, Servicing};
+use self::legacy::LegacyDeployment;
 use self::manifest::Manifest;
 pub(crate) use self::runbook::Runbook;
 use crate::failure::Failure;
@@ -43,8 +45,7 @@ pub(crate) struct Machine {
     /// MAC addresses.
     pub(crate) ports: Vec<String>,
     pub(crate) deployment: Option<DeploymentSpec>,
-    /// The deployment as the first release read it; see [`legacy`].
-    pub(crate) legacy_deployment: Option<DeploymentSpec>,
+    pub(crate) legacy_deployment: LegacyDeployment,
     /// The desired power state once the machine is deployed.
     pub(crate) is_on: Option<bool>,
     pub(crate) usage: Usage,
@@ -133,12 +134,9 @@ impl Machine {
 
     /// Whether it did, but an older version read the manifest differently.
     pub(crate) fn describes_only_as_legacy(&self, recorded: &str) -> bool {
-        match (recorded.strip_prefix(digest::OF_FIRST_RELEASE), &self.legacy_deployment) {
-            (Some(own), Some(spec)) => {
-                self.legacy_deployment != self.deployment && digest::of(spec) == own
-            }
-            _ => false,
-        }
+        let Some(own) = recorded.strip_prefix(digest::OF_FIRST_RELEASE) else { return false };
+        let differs = |spec: &&DeploymentSpec| Some(*spec) != self.deployment.as_ref();
+        self.legacy_deployment.get().filter(differs).is_some_and(|spec| digest::of(spec) == own)
     }
 }
 
@@ -164,8 +162,7 @@ pub(crate) struct Claim {
     /// The manifest's kind and namespace.
     pub(crate) origin: String,
     pub(crate) deployment: DeploymentSpec,
-    /// The deployment as the first release read it; see [`legacy`].
-    pub(crate) legacy_deployment: Option<DeploymentSpec>,
+    pub(crate) legacy_deployment: LegacyDeployment,
 }
 
 /// The desired state from all manifests.
@@ -180,7 +177,17 @@ impl Wanted {
     pub(crate) fn read(manifests: &[Manifest]) -> Result<Self, Failure> {
         let secrets = secrets::Secrets::read(manifests)?;
         let mut wanted = Self::default();
-        for manifest in manifests {
+        let machine = |manifest: &Manifest| match manifest.kind.as_str() {
+            "Node" => Some(native::machine(manifest)),
+            "BareMetalHost" => Some(metal3::host(manifest, &secrets)),
+            _ => None,
+        };
+        let machines: Vec<_> = manifests.par_iter().map(machine).collect();
+        for (manifest, machine) in manifests.iter().zip(machines) {
+            if let Some(machine) = machine {
+                wanted.machines.push(machine?);
+                continue;
+            }
             match manifest.kind.as_str() {
                 "Secret" => {}
                 kind if metal3::firmware::KINDS.contains(&kind) => {}
@@ -189,8 +196,6 @@ impl Wanted {
                     return Err(manifest
                         .refused("is not supported; insert its image with `bessemer node media`"));
                 }
-                "Node" => wanted.machines.push(native::machine(manifest)?),
-                "BareMetalHost" => wanted.machines.push(metal3::host(manifest, &secrets)?),
                 "Metal3Machine" => wanted.claims.push(metal3::machine(manifest, &secrets)?),
                 "Metal3MachineTemplate" => {
                     wanted.claims.push(metal3::template(manifest, &secrets)?)

@@ -52,7 +52,6 @@ pub(super) fn machine(manifest: &Manifest) -> Result<Machine, Failure> {
         spec: message::<NodeSpec>(manifest, "spec", document.spec)?,
         ports: document.ports.iter().map(MacAddress::to_string).collect(),
         deployment: deployment.transpose()?.map(|it: DeploymentSpec| it),
-        legacy_deployment: None,
         usage: Usage::Free,
         origin: manifest.origin(),
         is_on: document.power.map(|power| power == Power::On),

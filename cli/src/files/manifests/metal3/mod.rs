@@ -247,7 +247,7 @@ fn managed_host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Failu
         named: Vec::new(),
         ports: spec.boot_mac_address.iter().map(MacAddress::to_string).collect(),
         deployment: deployment.transpose()?,
-        legacy_deployment: None,
+        legacy_deployment: Default::default(),
         is_on: spec.online,
         has_stored_network: false,
         follows_url: true,
@@ -379,7 +379,7 @@ fn claim(manifest: &Manifest, spec: MachineSpec, secrets: &Secrets) -> Result<Cl
         namespace: manifest.namespace.clone(),
         origin: manifest.origin(),
         deployment: deployment(manifest, spec.image, drive)?,
-        legacy_deployment: None,
+        legacy_deployment: Default::default(),
     })
 }
 

@@ -17,9 +17,7 @@ mod settings;
 mod site;
 
 use std::collections::HashSet;
-use std::num::NonZero;
 use std::sync::Arc;
-use std::thread::available_parallelism;
 use std::time::{Duration, SystemTime};
 
 use bessemer_domain::node::Node;
@@ -27,7 +25,8 @@ use bessemer_domain::site::HostState;
 use bessemer_domain::{ErrorKind, RequestError, State};
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, unusable_keys};
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
+use rayon::prelude::*;
 
 use self::examine::examine;
 use self::finding::{Finding, Severity};
@@ -171,17 +170,12 @@ impl Api {
         self: &Arc<Self>,
         state: &State,
     ) -> Result<Vec<v1::Node>, RequestError> {
-        let threads = available_parallelism().map_or(1, NonZero::get);
-        let count = state.nodes().count().div_ceil(threads);
-        let parts = (0..threads).map(|part| {
-            let (api, state) = (Arc::clone(self), state.clone());
-            tokio::task::spawn_blocking(move || {
-                let nodes = state.nodes().skip(part * count).take(count);
-                Vec::from_iter(nodes.map(|node| api.with_problems(&state, node)))
-            })
-        });
-        let parts = try_join_all(parts).await.map_err(|_| ErrorKind::Stopping)?;
-        Ok(parts.into_iter().flatten().collect())
+        let (api, state) = (Arc::clone(self), state.clone());
+        let check = move || {
+            let nodes = Vec::from_iter(state.nodes());
+            nodes.into_par_iter().map(|node| api.with_problems(&state, node)).collect()
+        };
+        Ok(tokio::task::spawn_blocking(check).await.map_err(|_| ErrorKind::Stopping)?)
     }
 
     fn with_problems(&self, state: &State, node: &Node) -> v1::Node {
