@@ -26,6 +26,9 @@ const EXPORTED_MAX: usize = 10_000;
 /// Longer strings in a record are truncated; a config drive has millions of characters.
 const TEXT_SHOWN_MAX: usize = 400;
 
+/// Longer lists in a record are truncated; a rollout names up to 10,000 nodes.
+const ITEMS_SHOWN_MAX: usize = 500;
+
 /// The search form. An event must match every field that is set.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
@@ -193,7 +196,7 @@ pub(super) fn described(record: &EventRecord) -> String {
     }
 }
 
-/// A stored record for display, with secrets masked and long strings truncated.
+/// A stored record for display, with secrets masked and long strings and lists truncated.
 pub(super) fn masked_text(stored: &[u8]) -> String {
     match event::masked_record(stored) {
         Ok(record) => {
@@ -214,7 +217,14 @@ fn cut(value: &mut serde_json::Value) {
                 *text = format!("{shown}… ({characters} characters)");
             }
         }
-        serde_json::Value::Array(items) => items.iter_mut().for_each(cut),
+        serde_json::Value::Array(items) => {
+            let count = items.len();
+            items.truncate(ITEMS_SHOWN_MAX);
+            items.iter_mut().for_each(cut);
+            if count > ITEMS_SHOWN_MAX {
+                items.push(format!("… ({count} items)").into());
+            }
+        }
         serde_json::Value::Object(fields) => fields.values_mut().for_each(cut),
         serde_json::Value::Null | serde_json::Value::Bool(_) | serde_json::Value::Number(_) => {}
     }
@@ -223,6 +233,16 @@ fn cut(value: &mut serde_json::Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_lists_are_truncated_and_counted() {
+        let mut record =
+            serde_json::json!({"few": vec![1; ITEMS_SHOWN_MAX], "many": vec![1; 10_000]});
+        cut(&mut record);
+        assert_eq!(record["few"], serde_json::json!(vec![1; ITEMS_SHOWN_MAX]));
+        assert_eq!(record["many"].as_array().unwrap().len(), ITEMS_SHOWN_MAX + 1);
+        assert_eq!(record["many"][ITEMS_SHOWN_MAX], "… (10000 items)");
+    }
 
     #[test]
     fn search_round_trips_through_url() {
