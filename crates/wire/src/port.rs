@@ -35,7 +35,9 @@ pub fn to_proto(port: &Port) -> v1::Port {
             name: name.to_owned(),
             description: spec.description.clone(),
             portgroup_id: spec.portgroup.map(|group| group.to_string()).unwrap_or_default(),
-            local_link_connection: Some(json::stored_to_proto(&spec.local_link_connection)),
+            local_link_connection: Some(json::stored_to_proto(
+                &spec.local_link_connection.to_object(),
+            )),
             is_smartnic: spec.is_smartnic,
             vendor: spec.vendor.clone(),
             category: spec.category.clone(),
@@ -60,7 +62,7 @@ pub fn spec_from_proto(node: NodeId, spec: &v1::PortSpec) -> Result<PortSpec, In
         name: optional("spec.name", &spec.name)?,
         description: description(spec)?,
         portgroup: optional("spec.portgroup_id", &spec.portgroup_id)?,
-        local_link_connection: local_link_connection(spec)?,
+        local_link_connection: local_link_connection(spec)?.into(),
         is_smartnic: spec.is_smartnic,
         vendor: bounded("spec.vendor", &spec.vendor, VENDOR_CHARACTERS_MAX)?,
         category: category(&spec.category)?,
@@ -165,7 +167,7 @@ mod tests {
                 name: Some(NodeName::try_new("eth0").unwrap()),
                 description: "left".to_owned(),
                 portgroup: Some(PortgroupId::new(Uuid::from_u128(node))),
-                local_link_connection: serde_json::Map::from_iter([
+                local_link_connection: FromIterator::from_iter([
                     ("port_id".to_owned(), "Gig0/1".into()),
                     ("switch_id".to_owned(), "0a:1b:2c:3d:4e:5f".into()),
                 ]),

@@ -151,7 +151,7 @@ pub fn root_request_from_proto(policy: &v1::DiskPolicy, survey: &Survey) -> Root
         RootRequest { missing: missing(&earlier, &survey.plain_disks()), ..RootRequest::default() };
     if history.is_rebuild {
         let place = match history.replaced.pop() {
-            Some(disk) => Place::Disk(disk_from_proto(disk)),
+            Some(disk) => Place::on(disk_from_proto(disk)),
             None => Place::Unknown(Writer::Adoption),
         };
         request.home = Some(Home::new(place, Default::default()));

@@ -183,10 +183,10 @@ fn fold_completed_step(node: &mut Node, result: &StepResult, change: &NodeChange
         node.machine.idle = None;
     }
     if let StepResult::AgentKept { idle_seconds } = result {
-        node.machine.idle = Some(IdleAgent {
+        node.machine.idle = Some(Box::new(IdleAgent {
             until: change.at() + Duration::from_secs((*idle_seconds).into()),
             token_digest: node.agent.as_ref().map(|agent| agent.token_digest.clone()),
-        });
+        }));
         return;
     }
     if tears_down {

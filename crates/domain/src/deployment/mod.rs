@@ -157,7 +157,7 @@ impl Deployment {
     pub fn source(&self) -> Option<&str> {
         let spec = &self.spec;
         let boot =
-            spec.network_boot.as_ref().or_else(|| spec.installation.as_ref().map(|it| &it.boot));
+            spec.network_boot.as_deref().or_else(|| spec.installation.as_ref().map(|it| &it.boot));
         let urls = [
             spec.image.as_ref().map(|it| &it.source),
             spec.boot_iso.as_ref(),
@@ -205,10 +205,10 @@ pub struct DeploymentSpec {
     pub bootc: Option<BootcOptions>,
     /// The kernel and ramdisk that the machine boots over the network and runs from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub network_boot: Option<KernelAndRamdisk>,
+    pub network_boot: Option<Box<KernelAndRamdisk>>,
     /// What `anaconda` installs, instead of an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub installation: Option<Installation>,
+    pub installation: Option<Box<Installation>>,
     /// If set, the deployment ends only when the system has reported in, and fails if it has not
     /// after this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -69,7 +69,10 @@ macro_rules! walks {
             /// Visits its private texts.
             pub fn $name(&$($mut)? self, visit: $visit<'_>) {
                 let mut urls = Vec::from_iter(&$($mut)? self.boot_iso);
-                let mut kernels = Vec::from_iter(&$($mut)? self.network_boot);
+                let mut kernels = Vec::new();
+                if let Some(boot) = &$($mut)? self.network_boot {
+                    kernels.push(&$($mut)? **boot);
+                }
                 if let Some(image) = &$($mut)? self.image {
                     urls.push(&$($mut)? image.source);
                     if let Some(ImageChecksum::File { url }) = &$($mut)? image.checksum {

@@ -49,7 +49,7 @@ pub struct Machine {
     pub volumes: Vec<RaidVolume>,
     /// The agent that fast track has kept, until a plan takes it over.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub idle: Option<IdleAgent>,
+    pub idle: Option<Box<IdleAgent>>,
     /// Set from the start of a plan on an `available` machine until its agent has called back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub early_boot: Option<EarlyBoot>,

@@ -1,5 +1,7 @@
 //! A state that is read from a snapshot and events of any feature level.
 
+use std::io::{Read, Seek};
+
 use super::{level_7, level_8, snapshot};
 use crate::machine::{Event, EventRecord, SealedEvent, State, Subject, Tip};
 use crate::model::ids::CommandId;
@@ -38,6 +40,20 @@ impl Reader {
             reader.old = level_7::Records::decode(json)?;
         }
         Ok(reader)
+    }
+
+    /// Reads a snapshot. One of today's level is never in memory as a whole, because its text is
+    /// half as large as the state itself.
+    ///
+    /// # Errors
+    /// As for [`Self::decode`], or if `json` cannot be read.
+    pub fn read(mut json: impl Read + Seek) -> Result<Self, serde_json::Error> {
+        if let Ok(state) = State::read(&mut json) {
+            return Ok(Self::at_level(FeatureLevel::CURRENT, state));
+        }
+        let mut whole = Vec::new();
+        json.rewind().and_then(|()| json.read_to_end(&mut whole)).map_err(serde_json::Error::io)?;
+        Self::decode(&whole)
     }
 
     /// The level of the data. A state without a history has today's.

@@ -1,15 +1,14 @@
 //! The applied and the intended settings of a node's switch ports.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::link::{check_link_text, check_text};
 use super::{Link, Network, Switchport};
-use crate::model::Invalid;
 use crate::model::ids::{CommandId, PortId, PortgroupId};
 use crate::model::json::JsonMap;
+use crate::model::{Invalid, SmallMap};
 use crate::network::port::MacAddress;
 
 /// The networks of a node.
@@ -53,7 +52,8 @@ pub struct Usage {
     /// The project.
     pub project: String,
     /// The setting of each port, by its MAC address.
-    pub ports: BTreeMap<String, Switchport>,
+    #[cfg_attr(test, schemars(with = "std::collections::BTreeMap<String, Switchport>"))]
+    pub ports: SmallMap<Switchport>,
 }
 
 /// One setting that a back end applies. The names are stored.

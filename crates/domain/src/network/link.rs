@@ -31,11 +31,15 @@ impl Link {
     /// The switch port that a port names, unless it is unmanaged.
     #[must_use]
     pub fn of(port: &PortSpec) -> Option<Self> {
-        Self::in_connection(&port.local_link_connection).filter(|_| !is_unmanaged(port))
+        Self::from_keys(|key| port.local_link_connection.get(key)).filter(|_| !is_unmanaged(port))
     }
 
     pub(super) fn in_connection(connection: &JsonMap) -> Option<Self> {
-        let text = |key| connection.get(key).and_then(Value::as_str);
+        Self::from_keys(|key| connection.get(key))
+    }
+
+    fn from_keys<'a>(get: impl Fn(&str) -> Option<&'a Value>) -> Option<Self> {
+        let text = |key| get(key).and_then(Value::as_str);
         let switch_id = text("switch_id")?;
         Some(Self {
             switch_id: switch_id

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::model::Invalid;
 use crate::model::Shared;
+use crate::model::SmallMap;
 use crate::model::ids::{NodeId, NodeName, PortId, PortgroupId};
 use crate::model::json::{JsonMap, set_key};
 use crate::network::Link;
@@ -99,8 +100,9 @@ pub struct PortSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub portgroup: Option<PortgroupId>,
     /// The switch port that it is connected to, with Ironic's keys; see [`check_link`].
-    #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
-    pub local_link_connection: JsonMap,
+    #[serde(default, skip_serializing_if = "SmallMap::is_empty")]
+    #[cfg_attr(test, schemars(with = "JsonMap"))]
+    pub local_link_connection: SmallMap<serde_json::Value>,
     /// Whether the port belongs to a smart NIC.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_smartnic: bool,
@@ -128,7 +130,7 @@ impl PortSpec {
             name: None,
             description: String::new(),
             portgroup: None,
-            local_link_connection: JsonMap::new(),
+            local_link_connection: SmallMap::default(),
             is_smartnic: false,
             vendor: String::new(),
             category: String::new(),
@@ -288,7 +290,7 @@ impl PortChange {
             Self::Name(to.name),
             Self::Description(to.description),
             Self::Portgroup(to.portgroup),
-            Self::LocalLinkConnection(to.local_link_connection),
+            Self::LocalLinkConnection(to.local_link_connection.to_object()),
             Self::IsSmartnic(to.is_smartnic),
             Self::Vendor(to.vendor),
             Self::Category(to.category),
@@ -313,7 +315,7 @@ impl PortChange {
             Self::Name(to) => spec.name.clone_from(to),
             Self::Description(to) => spec.description.clone_from(to),
             Self::Portgroup(to) => spec.portgroup = *to,
-            Self::LocalLinkConnection(to) => spec.local_link_connection.clone_from(to),
+            Self::LocalLinkConnection(to) => spec.local_link_connection = to.clone().into(),
             Self::IsSmartnic(to) => spec.is_smartnic = *to,
             Self::Vendor(to) => spec.vendor.clone_from(to),
             Self::Category(to) => spec.category.clone_from(to),

@@ -111,8 +111,8 @@ impl DeploymentInput {
             deploy_steps: self.deploy_steps.clone(),
             boot_iso: self.iso().map(str::to_owned),
             bootc: self.bootc.clone(),
-            network_boot: if installs { None } else { self.network_boot()? },
-            installation: if installs { Some(self.installation()?) } else { None },
+            network_boot: if installs { None } else { self.network_boot()?.map(Box::new) },
+            installation: if installs { Some(self.installation()?.into()) } else { None },
             boot_timeout_seconds: self.boot_timeout_seconds,
             has_exact_boot_timeout: self.has_exact_boot_timeout,
         };
@@ -183,8 +183,8 @@ pub(super) fn non_empty(text: &str) -> Option<String> {
 
 impl From<&DeploymentSpec> for DeploymentInput {
     fn from(spec: &DeploymentSpec) -> Self {
-        let installation = spec.installation.as_ref();
-        let boot = installation.map(|it| &it.boot).or(spec.network_boot.as_ref());
+        let installation = spec.installation.as_deref();
+        let boot = installation.map(|it| &it.boot).or(spec.network_boot.as_deref());
         let kernel = boot.and_then(|boot| non_empty(&boot.kernel));
         let source = match (&spec.image, installation, &spec.boot_iso) {
             (Some(image), ..) => {

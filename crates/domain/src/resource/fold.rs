@@ -1,5 +1,7 @@
 //! The resources of one kind in the state: versions, ids that are never reused, and unique keys.
 
+use std::sync::Arc;
+
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
@@ -12,7 +14,8 @@ use crate::resource::{Edit, Resource, Spec, Tag};
 /// All resources of one kind.
 #[derive(Debug, Clone)]
 pub struct Resources<S: Spec> {
-    pub(crate) known: OrdMap<S::Id, Resource<S>>,
+    /// The map's leaves are often half empty, and each change copies one. They hold only pointers.
+    known: OrdMap<S::Id, Arc<Resource<S>>>,
     /// The last sequence of each deleted resource. Ids are never reused, so each has one history.
     pub(crate) deleted: OrdMap<S::Id, u64>,
     by_key: OrdMap<S::Key, S::Id>,
@@ -53,7 +56,7 @@ impl<S: Spec> Default for Resources<S> {
 }
 
 impl<S: Spec> Resources<S> {
-    pub(crate) fn new(known: OrdMap<S::Id, Resource<S>>, deleted: OrdMap<S::Id, u64>) -> Self {
+    fn new(known: OrdMap<S::Id, Arc<Resource<S>>>, deleted: OrdMap<S::Id, u64>) -> Self {
         let keys = known.values().flat_map(|it| it.spec.keys().map(move |key| (key, it.id)));
         let by_key = keys.collect();
         let by_node = known.values().filter_map(|it| Some((it.spec.node()?, it.id))).collect();
@@ -64,7 +67,7 @@ impl<S: Spec> Resources<S> {
     /// A resource by id.
     #[must_use]
     pub fn get(&self, id: S::Id) -> Option<&Resource<S>> {
-        self.known.get(&id)
+        self.known.get(&id).map(Arc::as_ref)
     }
 
     /// A resource by a unique key.
@@ -75,14 +78,14 @@ impl<S: Spec> Resources<S> {
 
     /// All resources, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = &Resource<S>> {
-        self.known.values()
+        self.known.values().map(Arc::as_ref)
     }
 
     /// The resources with an id after `after`, ordered by id.
     pub fn after(&self, after: Option<S::Id>) -> impl Iterator<Item = &Resource<S>> {
         use std::ops::Bound::{Excluded, Unbounded};
         let start = after.map_or(Unbounded, Excluded);
-        self.known.range((start, Unbounded)).map(|(_, resource)| resource)
+        self.known.range((start, Unbounded)).map(|(_, resource)| &**resource)
     }
 
     /// A node's resources, ordered by id.
@@ -126,25 +129,25 @@ impl<S: Spec> Resources<S> {
             self.deleted.insert(id, record.sequence);
             return;
         };
-        self.insert(Resource {
+        self.insert(Arc::new(Resource {
             id,
             version: record.sequence,
             spec: spec.clone(),
             created_at: before.map_or(record.at, |before| before.created_at),
             updated_at: record.at,
-        });
+        }));
     }
 
     /// Copies a resource from `source`, or removes it if `source` lacks it.
     pub(crate) fn copy(&mut self, source: &Self, id: S::Id) {
         self.remove(id);
         copy_entry(&mut self.deleted, &source.deleted, id);
-        if let Some(resource) = source.get(id) {
-            self.insert(resource.clone());
+        if let Some(resource) = source.known.get(&id) {
+            self.insert(Arc::clone(resource));
         }
     }
 
-    fn remove(&mut self, id: S::Id) -> Option<Resource<S>> {
+    fn remove(&mut self, id: S::Id) -> Option<Arc<Resource<S>>> {
         let removed = self.known.remove(&id)?;
         for key in removed.spec.keys() {
             self.by_key.remove(&key);
@@ -158,7 +161,7 @@ impl<S: Spec> Resources<S> {
         Some(removed)
     }
 
-    fn insert(&mut self, resource: Resource<S>) {
+    fn insert(&mut self, resource: Arc<Resource<S>>) {
         for key in resource.spec.keys() {
             self.by_key.insert(key, resource.id);
         }

@@ -106,6 +106,28 @@ fn all(world: &World) -> BTreeSet<AllocationId> {
     world.state.allocations_after(None).map(|it| it.id).collect()
 }
 
+#[test]
+fn lists_by_node_and_by_group_equal_a_filtered_scan() {
+    let mut world = fleet("aaabb");
+    assert_eq!(allocate(&mut world, 3, "name:big"), "aaa");
+    assert_eq!(allocate(&mut world, 1, "name:small"), "b");
+    let state = &world.state;
+    assert_eq!(state.listed_allocations(None, None, Some("big")).count(), 3);
+    for after in all(&world).into_iter().map(Some).chain([None]) {
+        for node in state.nodes().map(|it| Some(it.id)).chain([None]) {
+            for group in [None, Some("big"), Some("small"), Some("other")] {
+                let scanned = state.allocations_after(after).filter(|it| {
+                    let own = it.membership.as_ref().map(|it| &*it.group);
+                    (node.is_none() || it.outcome.node() == node)
+                        && (group.is_none() || own == group)
+                });
+                let listed = state.listed_allocations(after, node, group);
+                assert!(listed.eq(scanned), "{after:?} {node:?} {group:?}");
+            }
+        }
+    }
+}
+
 fn now(world: &World) -> Timestamp {
     world.commands.last().unwrap().at
 }

@@ -97,6 +97,32 @@ fn provision_state_counts_are_correct_after_each_event_and_snapshot() {
     }
 }
 
+/// A file that cannot be read a second time.
+struct Once<'a>(&'a [u8]);
+
+impl io::Read for Once<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer)
+    }
+}
+
+impl io::Seek for Once<'_> {
+    fn seek(&mut self, _: io::SeekFrom) -> io::Result<u64> {
+        Err(io::ErrorKind::NotSeekable.into())
+    }
+}
+
+#[test]
+fn todays_snapshots_are_read_in_one_pass_and_frozen_ones_in_two() {
+    for (name, scenario) in SCENARIOS {
+        let state = scenario().state;
+        let streamed = Reader::read(Once(&serde_json::to_vec(&state).unwrap())).unwrap();
+        assert_eq!(json!(streamed.into_state()), json!(state), "{name}");
+        let frozen = Reader::read(io::Cursor::new(read(name, "state.json"))).unwrap();
+        assert_eq!(json!(frozen.into_state()), json!(frozen_state(name)), "{name}");
+    }
+}
+
 /// An event kind that is not frozen could change unnoticed.
 #[test]
 fn every_kind_of_event_is_frozen() {

@@ -186,7 +186,7 @@ fn deployment_validation_depends_on_the_interface() {
     assert_eq!(steps(&with_drive(ramdisk())), ["boot_ramdisk 100"]);
     let boots = |kernel: &str| {
         let (kernel, ramdisk) = (kernel.to_owned(), "http://images/initrd".to_owned());
-        Some(KernelAndRamdisk { kernel, ramdisk, arguments: Default::default() })
+        Some(KernelAndRamdisk { kernel, ramdisk, arguments: Default::default() }.into())
     };
     let from_kernel = || DeploymentSpec {
         boot_iso: None,

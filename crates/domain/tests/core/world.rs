@@ -406,7 +406,7 @@ pub(crate) fn anaconda() -> DeploymentSpec {
     DeploymentSpec {
         image: None,
         deploy_interface: DeployInterface::Anaconda,
-        installation: Some(Installation::try_new(&input).unwrap()),
+        installation: Some(Installation::try_new(&input).unwrap().into()),
         ..deployment()
     }
 }

@@ -4,13 +4,13 @@
 //! first, so the earlier log may then be purged.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 
 use bessemer_domain::migrate::Reader;
 use bessemer_domain::{State, Tip};
-use ring::digest::{Context, SHA256, digest};
+use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -116,11 +116,14 @@ impl Store {
         let refuse = |reason: String| {
             self.tree().corrupt(format!("snapshot {}", snapshot.path.display()), reason)
         };
-        let bytes = fs::read(&snapshot.path).map_err(|error| refuse(error.to_string()))?;
-        if hex::encode(digest(&SHA256, &bytes)) != snapshot.record.sha256 {
+        let mut file = snapshot.open().map_err(|error| refuse(error.to_string()))?;
+        let mut digesting = Digesting::new(io::sink());
+        let copied = io::copy(&mut file, &mut digesting).and_then(|_| file.rewind());
+        copied.map_err(|error| refuse(error.to_string()))?;
+        if hex::encode(digesting.sha256.finish()) != snapshot.record.sha256 {
             return Err(refuse("its digest is not the recorded one".to_owned()));
         }
-        let state = Reader::decode(&bytes).map_err(|error| refuse(error.to_string()))?;
+        let state = Reader::read(file).map_err(|error| refuse(error.to_string()))?;
         if state.tip() != snapshot.record.tip {
             return Err(refuse("it ends at another event than recorded".to_owned()));
         }
@@ -252,19 +255,19 @@ impl IncomingSnapshot {
 }
 
 /// Hashes and counts the written bytes.
-struct Digesting {
-    file: File,
+struct Digesting<W> {
+    file: W,
     sha256: Context,
     bytes: u64,
 }
 
-impl Digesting {
-    fn new(file: File) -> Self {
+impl<W> Digesting<W> {
+    fn new(file: W) -> Self {
         Self { file, sha256: Context::new(&SHA256), bytes: 0 }
     }
 }
 
-impl Write for Digesting {
+impl<W: Write> Write for Digesting<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
         self.sha256.update(&bytes[..written]);

@@ -79,13 +79,10 @@ pub(super) async fn list(
             && class.as_ref().is_none_or(|class| it.spec.resource_class == *class)
             && owner.as_ref().is_none_or(|owner| it.spec.owner == *owner)
             && wanted.as_ref().is_none_or(|wanted| it.outcome.as_str() == wanted)
-            && node.is_none_or(|node| it.outcome.node() == Some(node))
     };
     let context = Context { state: &state, asked: &asked };
-    let of_node = node.and_then(|node| state.allocation(state.node(node)?.allocation?));
-    let all = node.is_none().then(|| state.allocations_after(listing.after().map(Into::into)));
-    let allocations =
-        of_node.into_iter().chain(all.into_iter().flatten()).filter(is_wanted).cloned();
+    let after = listing.after().map(Into::into);
+    let allocations = state.listed_allocations(after, node, None).filter(is_wanted).cloned();
     let page = listing.page(allocations, &context, "allocations", &pairs)?;
     Ok(page.answer(&rest.api.ledger))
 }

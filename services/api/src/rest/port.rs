@@ -42,9 +42,11 @@ const FIELDS: &[F] = &[
     .unsortable()
     .settable(),
     F::new("pxe_enabled", 19, |it, _| it.spec.pxe_enabled.into()).settable(),
-    F::new("local_link_connection", 19, |it, _| FieldValue::Object(&it.spec.local_link_connection))
-        .unsortable()
-        .settable(),
+    F::new("local_link_connection", 19, |it, _| {
+        FieldValue::Made(it.spec.local_link_connection.to_object().into())
+    })
+    .unsortable()
+    .settable(),
     F::new("portgroup_uuid", 24, |it, _| optional(it.spec.portgroup.as_ref())).settable(),
     F::new("physical_network", 34, |it, _| text(&it.spec.physical_network)).settable(),
     F::new("is_smartnic", 53, |it, _| it.spec.is_smartnic.into()).settable(),

@@ -100,7 +100,10 @@ async fn restart(cluster: &mut Cluster, nodes: usize) -> anyhow::Result<()> {
         let request = GetNodeRequest { node: name(nodes - 1), ..GetNodeRequest::default() };
         client.get_node(request).await.map(drop).map_err(|error| error.to_string())
     };
-    timed("restart of a member", wait_for("a read", TIMEOUT, read)).await
+    timed("restart of a member", wait_for("a read", TIMEOUT, read)).await?;
+    let peak = largest_rss_bytes(&cluster.members[follower..=follower])?;
+    println!("the restarted member: at most {}", mebibytes(peak));
+    Ok(())
 }
 
 /// The time from the leader's death to the next accepted command.

@@ -296,7 +296,7 @@ impl Conductor<'_> {
         )?;
 
         let disk = known.survey.disks[index].disk.clone();
-        state.record.home = Some(Home::new(Place::Disk(disk), hints));
+        state.record.home = Some(Home::new(Place::on(disk), hints));
         state.record.known.erased = None;
         state.machine.had_system = true;
         state.machine.set(slot, Content::PartialSystem);

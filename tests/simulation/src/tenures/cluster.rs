@@ -82,7 +82,8 @@ impl Cluster {
         }
         let mut port = PortSpec::new(NODE, "52:54:00:00:00:01".parse().expect("an address"));
         let link = [("switch_id", "02:00:00:00:00:01"), ("port_id", "p1")];
-        port.local_link_connection.extend(link.map(|(key, value)| (key.into(), value.into())));
+        port.local_link_connection =
+            link.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
         for body in [
             CommandBody::InitialiseCluster {
                 cluster_id: Uuid::nil().into(),

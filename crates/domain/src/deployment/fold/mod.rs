@@ -21,7 +21,7 @@ use crate::plan::{PlanKind, Step, StepResult};
 pub(crate) struct DeploymentParts {
     /// The disk that it writes to.
     #[serde(skip_serializing_if = "is_default")]
-    pub(crate) root_disk: Option<Disk>,
+    pub(crate) root_disk: Option<Box<Disk>>,
     /// The disk of the system before, if it writes to another.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) left_disk: Option<Box<Disk>>,
@@ -48,7 +48,7 @@ impl DeploymentParts {
             }
             Event::DeploymentCleared {} => node.deployment = None,
             Event::RootDiskChosen { disk, left, .. } => {
-                self.root_disk = Some(Disk::clone(disk));
+                self.root_disk = Some(Box::new(Disk::clone(disk)));
                 self.left_disk = self.left_disk.take().or_else(|| left.clone());
             }
             Event::SourceResolved { checksum } => self.source_checksum = Some(checksum.clone()),

@@ -39,7 +39,7 @@ pub(crate) enum System {
     /// The system is stopped, and is to be booted with the settings that it had.
     Returning(Installed),
     /// A rebuild has begun to write. The system that it replaces was on the `former` disk.
-    Overwriting { home: Option<Home>, former: Option<Disk> },
+    Overwriting { home: Option<Home>, former: Option<Box<Disk>> },
     /// The record comes from a backup, so the machine may run another system.
     Restored(Box<Self>),
 }
@@ -98,7 +98,7 @@ impl System {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants are all treated alike")]
     pub(crate) fn former_disk(&self) -> Option<&Disk> {
         match self.recorded() {
-            Self::Overwriting { former, .. } => former.as_ref(),
+            Self::Overwriting { former, .. } => former.as_deref(),
             other => other.home()?.disk(),
         }
     }
@@ -180,7 +180,7 @@ impl System {
             Some(successor) => (successor, self.installed().map(|it| it.deployment.clone())),
             None => self.follow(node, own, change),
         };
-        system.follow_disk(node, own.root_disk.as_ref(), change);
+        system.follow_disk(node, own.root_disk.as_deref(), change);
         (system, lost)
     }
 
@@ -226,7 +226,7 @@ impl System {
                 Self::Empty(home())
             }
             (_, Some(Origin::Previous(..))) if writes || may_have_written => {
-                let former = self.home().and_then(Home::disk).cloned();
+                let former = self.home().and_then(Home::disk).cloned().map(Box::new);
                 Self::Overwriting { home: home(), former }
             }
             _ => return None,
@@ -298,7 +298,7 @@ impl System {
             *self.home_mut() = None;
         }
         if let (Event::SystemDiskFound { disk }, Some(home)) = (change.event(), self.home_mut()) {
-            home.place = Place::Disk(Disk::clone(disk));
+            home.place = Place::on(Disk::clone(disk));
         }
         let Some(own) = node.deployment.as_ref().filter(|it| it.spec.uses_disks()) else { return };
         // The hints for staging an image do not apply to a later deployment.
@@ -314,7 +314,7 @@ impl System {
         let is_open = own.leaves_disks_to(own.ks_template.as_deref().unwrap_or_default());
         let place = match chosen.filter(|_| !is_open) {
             Some(disk) if is_written || change.step(node).is_some_and(writes) => {
-                Place::Disk(disk.clone())
+                Place::on(disk.clone())
             }
             None if is_written => Place::Unknown(Writer::External),
             _ => return,

@@ -48,7 +48,7 @@ impl Storage {
         }
         node.deployment = Some(deployment);
         self.deployment.source_checksum = checksum;
-        self.deployment.root_disk = self.system.home().and_then(Home::disk).cloned();
+        self.deployment.root_disk = self.system.home().and_then(Home::disk).cloned().map(Box::new);
         None
     }
 
@@ -117,7 +117,7 @@ impl Storage {
 
     /// The disk of the node's deployment.
     pub(crate) fn chosen_disk(&self) -> Option<&Disk> {
-        self.deployment.root_disk.as_ref()
+        self.deployment.root_disk.as_deref()
     }
 
     /// The disk of the node's deployment, if a system was written to it.

@@ -127,7 +127,7 @@ pub fn rules(state: &State, node: &Node) -> Result<DiskRules, Invalid> {
 pub fn root_request(state: &State, node: &Node) -> RootRequest {
     let deployment = node.deployment.as_deref();
     let hints = deployment.map(|it| it.spec.root_device.clone()).unwrap_or_default();
-    let chosen = state.root_disk(node).map(|it| Home::new(Place::Disk(it), hints.clone()));
+    let chosen = state.root_disk(node).map(|it| Home::new(Place::on(it), hints.clone()));
     let is_rebuild = state.replaces_system(node);
     // A system that runs from memory may have installed another.
     let unknown = || is_rebuild.then(|| Home::new(Place::Unknown(Writer::Adoption), hints.clone()));

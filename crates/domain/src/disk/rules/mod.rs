@@ -112,7 +112,7 @@ impl State {
     /// The place of the system that the node's deployment replaces, if it replaces one.
     #[must_use]
     pub fn replaced_system(&self, node: &Node) -> Option<Place> {
-        let place = self.former_disk(node).map_or(Place::Unknown(Writer::Adoption), Place::Disk);
+        let place = self.former_disk(node).map_or(Place::Unknown(Writer::Adoption), Place::on);
         self.replaces_system(node).then_some(place)
     }
 

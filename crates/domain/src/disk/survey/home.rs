@@ -24,7 +24,7 @@ pub struct Home {
 #[serde(rename_all = "snake_case")]
 pub enum Place {
     /// The disk, as the boot that wrote it described it.
-    Disk(Disk),
+    Disk(Box<Disk>),
     /// The writer has not reported the disk.
     Unknown(Writer),
 }
@@ -39,6 +39,14 @@ pub enum Writer {
     External,
     /// Something else, before the node adopted the system.
     Adoption,
+}
+
+impl Place {
+    /// The place of a system whose disk is known.
+    #[must_use]
+    pub fn on(disk: Disk) -> Self {
+        Self::Disk(Box::new(disk))
+    }
 }
 
 impl Home {

@@ -65,7 +65,7 @@ pub enum Relocation {
 impl RootRequest {
     /// Holds the deployment to this disk, which its hints have chosen before.
     pub fn stay_on(&mut self, disk: Disk) {
-        self.home = Some(Home::new(Place::Disk(disk), self.hints.clone()));
+        self.home = Some(Home::new(Place::on(disk), self.hints.clone()));
         self.relocation = Relocation::Never;
     }
 

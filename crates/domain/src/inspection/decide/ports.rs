@@ -12,11 +12,10 @@ use crate::plan::Inspected;
 pub(crate) fn record(state: &State, node: &Node, inspected: &Inspected) -> Vec<(Subject, Event)> {
     let linked = |spec: &PortSpec| {
         let is_open = spec.local_link_connection.is_empty();
-        let local_link_connection =
-            heard_link(&inspected.inventory, spec.address).filter(|_| is_open)?;
+        let link = heard_link(&inspected.inventory, spec.address).filter(|_| is_open)?;
         // An agent can report any text as its neighbour.
-        check_link_text(&local_link_connection).ok()?;
-        Some(Box::new(PortSpec { local_link_connection, ..spec.clone() }))
+        check_link_text(&link).ok()?;
+        Some(Box::new(PortSpec { local_link_connection: link.into(), ..spec.clone() }))
     };
     let mut events = Vec::new();
     let mut seen = BTreeSet::new();

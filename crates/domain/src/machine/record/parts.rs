@@ -190,8 +190,8 @@ impl Parts {
 mod tests {
     /// A member holds one for each node, and two while it writes a snapshot.
     #[test]
-    fn parts_fit_an_allocation_of_1536_bytes() {
+    fn parts_fit_an_allocation_of_1024_bytes() {
         let counters_bytes = 2 * size_of::<usize>();
-        assert!(size_of::<super::Parts>() + counters_bytes <= 1536);
+        assert!(size_of::<super::Parts>() + counters_bytes <= 1024);
     }
 }

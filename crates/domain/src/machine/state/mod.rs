@@ -6,6 +6,7 @@ mod requests;
 mod stored;
 
 pub use self::part::{Change, Gap};
+use std::io::{BufReader, Read};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -103,7 +104,17 @@ impl State {
     /// If the bytes are not a state of this feature level.
     pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
         let json = str::from_utf8(json).map_err(serde::de::Error::custom)?;
-        let mut parser = serde_json::Deserializer::from_str(json);
+        Self::parse(serde_json::Deserializer::from_str(json))
+    }
+
+    /// Like [`Self::decode`], which is faster, but without the whole text in memory.
+    pub(crate) fn read(json: &mut dyn Read) -> Result<Self, serde_json::Error> {
+        Self::parse(serde_json::Deserializer::from_reader(BufReader::new(json)))
+    }
+
+    fn parse<'de, R: serde_json::de::Read<'de>>(
+        mut parser: serde_json::Deserializer<R>,
+    ) -> Result<Self, serde_json::Error> {
         // Version 0.1.0 has stored nodes whose values are nested up to the parser's limit.
         parser.disable_recursion_limit();
         let state = Deserialize::deserialize(&mut parser)?;
@@ -235,6 +246,25 @@ impl State {
         use std::ops::Bound::{Excluded, Unbounded};
         let start = after.map_or(Unbounded, Excluded);
         self.allocations.range((start, Unbounded)).map(|(_, allocation)| allocation)
+    }
+
+    /// [`Self::allocations_after`], only of a node or of a group if those are given.
+    pub fn listed_allocations(
+        &self,
+        after: Option<AllocationId>,
+        node: Option<NodeId>,
+        group: Option<&str>,
+    ) -> Box<dyn Iterator<Item = &Allocation> + '_> {
+        let mut few = match (node, group) {
+            (None, None) => return Box::new(self.allocations_after(after)),
+            (_, Some(group)) => self.allocation_group(group),
+            (Some(node), None) => {
+                Vec::from_iter(self.node(node).and_then(|it| self.allocation(it.allocation?)))
+            }
+        };
+        few.retain(|it| Some(it.id) > after && (node.is_none() || it.outcome.node() == node));
+        few.sort_unstable_by_key(|it| it.id);
+        Box::new(few.into_iter())
     }
 
     /// Network interfaces.

@@ -20,7 +20,8 @@ pub(super) fn convert(old: Old<'_>) -> Storage {
         root_disk: recorded
             .root_disk
             .clone()
-            .or_else(|| recorded.written_disk(old.node, old.level)),
+            .or_else(|| recorded.written_disk(old.node, old.level))
+            .map(Box::new),
         left_disk: None,
         source_checksum: recorded.source_checksum.clone(),
         url_secrets: recorded.url_secrets.clone(),
@@ -55,16 +56,16 @@ fn system(of: Old<'_>, known_disks: &[Disk]) -> System {
     let Old { state, node, storage: old, .. } = of;
     let home = |place, of: &Deployment| Home::new(place, of.spec.root_device.clone());
     let known = root_disk::system_disk(of, known_disks);
-    let known = known.map(|(disk, deployment)| home(Place::Disk(disk), deployment));
+    let known = known.map(|(disk, deployment)| home(Place::on(disk), deployment));
     let Some(intact) = old.intact(node) else {
         let Some(replaced) = old.system.replaced() else { return System::Empty(known) };
         let writer = if replaced.was_written { Writer::External } else { Writer::Adoption };
-        let place = replaced.disks.last().cloned().map_or(Place::Unknown(writer), Place::Disk);
+        let place = replaced.disks.last().cloned().map_or(Place::Unknown(writer), Place::on);
         let earlier = state.parts(node.id).inheritance.earlier.as_deref();
         let basis = node.deployment.as_deref().map(|own| earlier.unwrap_or(own));
         return System::Overwriting {
             home: known.or_else(|| Some(home(place, basis?))),
-            former: replaced.disks.first().cloned(),
+            former: replaced.disks.first().cloned().map(Box::new),
         };
     };
     let deployment = intact.deployment;

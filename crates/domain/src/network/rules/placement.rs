@@ -59,7 +59,7 @@ fn service_ports(
 }
 
 fn profile(ports: &[&PortSpec], physical_network: &str) -> JsonMap {
-    let links = ports.iter().map(|port| Value::from(port.local_link_connection.clone()));
+    let links = ports.iter().map(|port| Value::from(port.local_link_connection.to_object()));
     let mut profile = JsonMap::from_iter([("local_link_information".to_owned(), links.collect())]);
     if !physical_network.is_empty() {
         profile.insert("physical_network".to_owned(), physical_network.into());

@@ -75,13 +75,14 @@ pub(crate) fn tenant_settings(state: &State, node: &Node) -> BTreeMap<String, Sw
 pub(super) fn usage(state: &State, node: &Node, network: Network) -> Option<Usage> {
     let ports = tenant_settings(state, node);
     let usage = if network == Network::Tenant {
-        Usage { project: state.user_of(node).to_owned(), ports }
+        Usage { project: state.user_of(node).to_owned(), ports: ports.into() }
     } else if node.deployment.is_none() {
         return None;
     } else {
-        let mut last = state.attachment(node.id).latest()?.usage.clone()?;
-        last.ports.retain(|address, setting| ports.get(address) == Some(setting));
-        last
+        let last = state.attachment(node.id).latest()?.usage.as_ref()?;
+        let kept =
+            ports.into_iter().filter(|(address, setting)| last.ports.get(address) == Some(setting));
+        Usage { project: last.project.clone(), ports: kept.collect() }
     };
     Some(usage).filter(|it| !it.ports.is_empty())
 }

@@ -44,7 +44,7 @@ fn inspection_fills_an_empty_link_and_never_overwrites_one() {
         inspect(&mut world, "p7");
         inspect(&mut world, "p8");
         let port = world.state.ports().get(port_id(&world)).unwrap();
-        assert_eq!(port.spec.local_link_connection, link("p7"), "{interface}");
+        assert_eq!(port.spec.local_link_connection.to_object(), link("p7"), "{interface}");
     }
 }
 
@@ -80,7 +80,7 @@ fn link_takes_only_short_printable_text_from_any_source() {
         add_node(&mut world, 1, "ironic-networking", None);
         inspect(&mut world, text);
         let spec = &world.state.ports().get(port_id(&world)).unwrap().spec;
-        assert_eq!(spec.local_link_connection, serde_json::Map::new(), "{text}");
+        assert_eq!(spec.local_link_connection.to_object(), serde_json::Map::new(), "{text}");
         let error =
             bessemer_domain::network::port::check_link(&link(text)).unwrap_err().to_string();
         assert!(error.contains("local_link_connection.port_id"), "{error}");

@@ -67,7 +67,7 @@ fn add_node(world: &mut World, number: u8, interface: &str, switch_port: Option<
     });
     let mut spec =
         PortSpec::new(world.subject, format!("52:54:00:00:00:0{number}").parse().unwrap());
-    spec.local_link_connection = switch_port.map(link).unwrap_or_default();
+    spec.local_link_connection = switch_port.map(link).unwrap_or_default().into();
     world.expect(CommandBody::CreatePort { port: port_id(world), spec: Box::new(spec) });
     run(world, Action::Manage);
 }

@@ -11,7 +11,10 @@ fn from_tree(kernel: &str) -> DeploymentSpec {
     let image = ImageInput { source: "http://mirror/9/", ..ImageInput::default() };
     let arguments = "quiet".parse().unwrap();
     let input = InstallationInput { image, kernel, arguments, ..InstallationInput::default() };
-    DeploymentSpec { installation: Some(Installation::requested(&input).unwrap()), ..anaconda() }
+    DeploymentSpec {
+        installation: Some(Installation::requested(&input).unwrap().into()),
+        ..anaconda()
+    }
 }
 
 fn installed(spec: DeploymentSpec) -> World {

@@ -28,9 +28,7 @@ fn chosen_after(
 
 /// A request with the hints by which the system was written to this disk.
 fn keeping(kept: &SurveyedDisk, pairs: &[(&str, &str)]) -> RootRequest {
-    with(hinted(pairs), |it| {
-        it.home = Some(Home::new(Place::Disk(kept.disk.clone()), hints(pairs)))
-    })
+    with(hinted(pairs), |it| it.home = Some(Home::new(Place::on(kept.disk.clone()), hints(pairs))))
 }
 
 /// A request with the hints with which the system was adopted.

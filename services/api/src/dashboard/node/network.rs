@@ -149,7 +149,7 @@ async fn apply(
 
 /// Keeps the keys of the link that the form does not have, and an untouched `switchport`.
 fn port_update(port: &Port, fields: &Fields) -> Result<v1::UpdatePortRequest, RequestError> {
-    let mut link = port.spec.local_link_connection.clone();
+    let mut link = port.spec.local_link_connection.to_object();
     let values = [&fields.switch_id, &fields.port_id, &fields.switch_info];
     for (key, value) in LINK_KEYS.into_iter().zip(values) {
         match value.trim() {

@@ -178,13 +178,11 @@ impl Api {
         };
         let is = |wanted: &str, actual: &str| wanted.is_empty() || wanted == actual;
         let allocations = state
-            .allocations_after(after)
+            .listed_allocations(after, node, Some(&*request.group).filter(|it| !it.is_empty()))
             .filter(|it| project::sees_allocation(project, &state, it))
-            .filter(|it| node.is_none_or(|node| it.outcome.node() == Some(node)))
             .filter(|it| is(&request.resource_class, &it.spec.resource_class))
             .filter(|it| is(&request.owner, &it.spec.owner))
             .filter(|it| is(&request.state, it.outcome.as_str()))
-            .filter(|it| is(&request.group, state.membership(it.id).map_or("", |it| &it.group)))
             .map(|it| (it.id.as_uuid(), allocation::with_details(&state, it)));
         let (allocations, next_page_token, revision) =
             page::fill_at(&state, &request.page_token, allocations, size);

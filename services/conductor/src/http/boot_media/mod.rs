@@ -57,7 +57,7 @@ impl Boot {
             access,
             id: deployment.id,
             source: part.source(&deployment.spec).map(str::to_owned),
-            kernel: deployment.spec.network_boot.clone(),
+            kernel: deployment.spec.network_boot.as_deref().cloned(),
             architecture: node.architecture(),
         }
     }

@@ -114,7 +114,7 @@ pub(crate) async fn render(
     let Additions { conductors, token, silence, .. } = *additions;
     let deployment = node.deployment.as_ref().ok_or(KickstartError::NoDeployment)?;
     let installation =
-        deployment.spec.installation.as_ref().ok_or(KickstartError::NoInstallation)?;
+        deployment.spec.installation.as_deref().ok_or(KickstartError::NoInstallation)?;
     let urls: Vec<_> =
         conductors.iter().map(|it| format!("{it}/v1/heartbeat/{}", node.id)).collect();
     let heartbeat_url = urls.first().map_or("", String::as_str);

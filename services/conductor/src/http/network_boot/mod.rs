@@ -149,7 +149,7 @@ fn with_time(mut boot: KernelAndRamdisk) -> Result<KernelAndRamdisk, RamdiskErro
 /// The script for a node whose installation has not finished.
 fn installer_script(node: &Node, url: &str) -> Script {
     let of = node.label();
-    let installation = node.deployment.as_ref().and_then(|it| it.spec.installation.as_ref());
+    let installation = node.deployment.as_ref().and_then(|it| it.spec.installation.as_deref());
     let boot = installation.ok_or(kickstart::KickstartError::NoInstallation);
     match boot.and_then(|installation| kickstart::installer(installation, node.id, url)) {
         Ok(boot) => Script::Boot { of, boot },

@@ -110,7 +110,7 @@ async fn resolve(
 
 fn installation_of(deployment: Deployment) -> Result<Installation, Failure> {
     let missing = || Failure::new(Reason::InstallationMissing, "the deployment installs nothing");
-    deployment.spec.installation.ok_or_else(missing)
+    deployment.spec.installation.map(|it| *it).ok_or_else(missing)
 }
 
 /// The request's template, or else the configured one, or else the built-in one.

@@ -119,11 +119,11 @@ fn boot_from_memory(run: &mut Run, spec: &mut DeploymentSpec) {
     if run.chance(70) {
         spec.boot_iso = Some("http://images/live.iso".to_owned());
     } else {
-        spec.network_boot = Some(KernelAndRamdisk {
+        spec.network_boot = Some(Box::new(KernelAndRamdisk {
             kernel: "http://images/kernel".to_owned(),
             ramdisk: "http://images/initrd".to_owned(),
             arguments: Default::default(),
-        });
+        }));
     }
 }
 
@@ -139,5 +139,6 @@ fn install(run: &mut Run, spec: &mut DeploymentSpec) {
     spec.image = None;
     spec.deploy_steps.clear();
     spec.root_device = [disk_hint(run)].into();
-    spec.installation = Some(Installation::try_new(&input).expect("it is a valid install tree"));
+    spec.installation =
+        Some(Installation::try_new(&input).expect("it is a valid install tree").into());
 }

@@ -51,7 +51,7 @@ impl<'a> Old<'a> {
         let last = state.attachment(node.id).latest().and_then(|it| it.usage.as_ref());
         let is_left_over = last.zip(state.ports().get(port)).is_some_and(|(usage, port)| {
             !["", &node.spec.owner, &node.spec.lessee].contains(&usage.project.as_str())
-                && usage.ports.contains_key(&port.spec.address.to_string())
+                && usage.ports.get(&port.spec.address.to_string()).is_some()
         });
         self.inherited_by(project) != Some(Inherited::FromLessee)
             && !(self.is_partial(project) && is_left_over)
