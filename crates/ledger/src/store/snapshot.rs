@@ -26,6 +26,10 @@ const FORMAT: u8 = 1;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
+/// A larger snapshot is parsed as a stream. That takes about twice as long, but its text would
+/// otherwise add half to the memory of a member.
+const WHOLE_BYTES_MAX: u64 = 256 << 20;
+
 const FILE_PREFIX: &str = "snapshot";
 
 /// Whether a file of this name is a snapshot that is still being written.
@@ -123,7 +127,12 @@ impl Store {
         if hex::encode(digesting.sha256.finish()) != snapshot.record.sha256 {
             return Err(refuse("its digest is not the recorded one".to_owned()));
         }
-        let state = Reader::read(file).map_err(|error| refuse(error.to_string()))?;
+        let state = if digesting.bytes <= WHOLE_BYTES_MAX {
+            Reader::decode(&fs::read(&snapshot.path).map_err(|error| refuse(error.to_string()))?)
+        } else {
+            Reader::read(file)
+        };
+        let state = state.map_err(|error| refuse(error.to_string()))?;
         if state.tip() != snapshot.record.tip {
             return Err(refuse("it ends at another event than recorded".to_owned()));
         }
