@@ -18,7 +18,7 @@ pub(crate) struct Identity {
     pub(crate) of_agent: Option<SystemIdentity>,
     /// Set while another node holds the machine.
     #[serde(skip_serializing_if = "is_default")]
-    pub(crate) duplicate: Option<Duplicate>,
+    pub(crate) duplicate: Option<Box<Duplicate>>,
     /// The node to which an operator has moved this node's board.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) moved_to: Option<NodeId>,
@@ -54,7 +54,9 @@ impl Identity {
             }
             Event::MachineAccepted { identity } => self.replace(node, identity.clone(), None),
             Event::MachineMoved { to } => self.replace(node, SystemIdentity::default(), Some(*to)),
-            Event::DuplicateChanged { duplicate } => self.duplicate.clone_from(duplicate),
+            Event::DuplicateChanged { duplicate } => {
+                self.duplicate = duplicate.clone().map(Box::new)
+            }
             _ => {}
         }
     }

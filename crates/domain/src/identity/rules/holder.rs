@@ -28,7 +28,7 @@ impl State {
     /// The node's mark, if another node holds its machine.
     #[must_use]
     pub fn duplicate(&self, node: NodeId) -> Option<&Duplicate> {
-        self.parts(node).identity.duplicate.as_ref()
+        self.parts(node).identity.duplicate.as_deref()
     }
 
     /// The node's mark, if it forbids a power request or another single request to the BMC.
