@@ -132,19 +132,6 @@ impl State {
             && self.erases_between_tenants(node)
     }
 
-    /// Whether the disks hold data of a project that has no part in a change from `old` to `new`.
-    /// Data that the running plan will erase does not count.
-    pub(crate) fn holds_data_of_third(&self, node: &Node, old: &Tenure, new: &Tenure) -> bool {
-        let is_third = |data: &Tenure| match &data.tenant {
-            Party::Project(name) => !old.admits(name) && !new.admits(name),
-            Party::Site | Party::Unknown => false,
-        };
-        let is_erased_first = awaits_erasure(node) || node.pending_deployment().is_some();
-        self.label(node, &Item::Data).iter().any(is_third)
-            && !is_erased_first
-            && self.erases_between_tenants(node)
-    }
-
     /// The plan of a deployment, which first erases the data of other tenants on a free machine.
     pub(crate) fn deploy_plan(&self, id: PlanId, node: &Node, spec: &DeploymentSpec) -> Plan {
         let spec = &spec.detected();
