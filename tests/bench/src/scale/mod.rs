@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::ensure;
+use bessemer_client::Client;
 use bessemer_proto::v1::{
     DeploymentSpec, GetNodeRequest, GetStatusRequest, ListNodesRequest, PowerTarget,
     SetNodeMaintenanceRequest, SetNodePowerRequest, TakeSnapshotRequest,
@@ -96,14 +97,18 @@ async fn restart(cluster: &mut Cluster, nodes: usize) -> anyhow::Result<()> {
     println!("members, with the list and the snapshot: at most {} each", mebibytes(peak));
     cluster.members[follower].kill();
     cluster.members[follower].restart()?;
-    let read = async || {
-        let request = GetNodeRequest { node: name(nodes - 1), ..GetNodeRequest::default() };
-        client.get_node(request).await.map(drop).map_err(|error| error.to_string())
-    };
-    timed("restart of a member", wait_for("a read", TIMEOUT, read)).await?;
+    timed("restart of a member", first_read(&client, nodes - 1)).await?;
     let peak = largest_rss_bytes(&cluster.members[follower..=follower])?;
     println!("the restarted member: at most {}", mebibytes(peak));
     Ok(())
+}
+
+async fn first_read(member: &Client, node: usize) -> anyhow::Result<()> {
+    let read = async || {
+        let request = GetNodeRequest { node: name(node), ..GetNodeRequest::default() };
+        member.get_node(request).await.map(drop).map_err(|error| error.to_string())
+    };
+    wait_for("a read", TIMEOUT, read).await
 }
 
 /// The time from the leader's death to the next accepted command.
@@ -120,10 +125,7 @@ async fn fail_over(cluster: &mut Cluster, conductors: usize) -> anyhow::Result<(
     })
     .await?;
     cluster.members[leader].restart()?;
-    cluster
-        .client_of(&[leader as u64 + 1])?
-        .get_node(GetNodeRequest { node: name(0), ..GetNodeRequest::default() })
-        .await?;
+    first_read(&cluster.client_of(&[leader as u64 + 1])?, 0).await?;
     cluster.ready(conductors).await
 }
 
