@@ -131,6 +131,28 @@ fn adopted_system_opens_no_rebuild_to_a_project_that_had_the_disks_before() {
 }
 
 #[test]
+fn instance_that_lost_its_project_goes_only_to_that_project_with_a_lease() {
+    let project = |name| FieldChange::InstanceInfoKey("project_id".to_owned(), name);
+    for (lessee, gets_system) in [("a", false), ("b", true)] {
+        let mut world = World::available();
+        world.update(project(Some(json!("b")))).unwrap();
+        erases(&mut world, deploy());
+        world.update(project(None)).unwrap();
+        lease(&mut world, lessee);
+        let reset = [Part::ConfigDrive, Part::DeploySteps, Part::Options].into();
+        let verb = Action::Rebuild(deployment().into());
+        let order = CommandBody::from(Order::new(world.subject, verb));
+        match world.send(with(order, |it| it.reset = reset)) {
+            Ok(_) => assert!(gets_system, "{lessee} has rebuilt the instance of b"),
+            Err(refusal) => {
+                let is_for_data = refusal.to_string().contains("earlier tenant's data");
+                assert!(!gets_system && is_for_data, "{lessee}: {refusal}");
+            }
+        }
+    }
+}
+
+#[test]
 fn adopted_instance_is_rebuilt_for_its_own_project() {
     let mut world = World::available();
     world.update(FieldChange::InstanceInfoKey("project_id".to_owned(), Some(json!("b")))).unwrap();

@@ -8,7 +8,8 @@
 //! | any other | nothing |
 //! | an explicit hand-over | all that the replaced owner or lessee had |
 //!
-//! A lease gets nothing if the node's allocation or instance names a third project.
+//! A lease gets nothing if the node's allocation or instance names a third project, and no system
+//! if the disks hold a third project's data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,6 +93,7 @@ pub(super) fn implied(state: &State, node: &Node, spec: &NodeSpec) -> Option<Eve
     let gives_system = is_leased_out
         && is_known
         && !is_for_third
+        && !state.holds_data_of_third(node, &old, &new)
         && systems.iter().any(|it| it.has_tenant_of(&old));
     let is_free = state.deployments(node).next().is_none();
     event(transfers(state, node, |item, from| {

@@ -132,6 +132,23 @@ impl State {
             && self.erases_between_tenants(node)
     }
 
+    /// Whether the disks hold data of a project that has no part in a change from `old` to `new`.
+    /// Data that the running plan will erase does not count, nor data over which `old` has
+    /// since adopted or written a system.
+    pub(crate) fn holds_data_of_third(&self, node: &Node, old: &Tenure, new: &Tenure) -> bool {
+        let is_third = |data: &Tenure| match &data.tenant {
+            Party::Project(name) => !old.admits(name) && !new.admits(name),
+            Party::Site | Party::Unknown => false,
+        };
+        let data = self.label(node, &Item::Data);
+        let is_erased_first = awaits_erasure(node) || node.pending_deployment().is_some();
+        let is_taken_over = data.iter().any(|it| it.has_tenant_of(old));
+        data.iter().any(is_third)
+            && !is_erased_first
+            && !is_taken_over
+            && self.erases_between_tenants(node)
+    }
+
     /// The plan of a deployment, which first erases the data of other tenants on a free machine.
     pub(crate) fn deploy_plan(&self, id: PlanId, node: &Node, spec: &DeploymentSpec) -> Plan {
         let spec = &spec.detected();
