@@ -140,34 +140,12 @@ impl Api {
         request: &v1::CreateRolloutRequest,
     ) -> Result<v1::Rollout, RequestError> {
         let state = self.state(Freshness::Latest).await?;
-        let ResolvedRollout { spec, options, nodes, image_bytes, warning } =
-            self.resolve_rollout(requester.who.project(), &state, request).await?;
-        let plan = state.plan_rollout(&spec, &options, &nodes, image_bytes)?;
-        let mut kept = kept_by_rebuilds(&state, &spec, &plan.nodes);
-        kept.extend(allocated(&state, &spec, &plan.nodes).into_iter().chain(warning));
-        kept.extend(mistaken(requester.who.project(), &state, &plan.nodes));
-        kept.extend(of_options(&state, &options, &plan.nodes));
+        let resolved = self.resolve_rollout(requester.who.project(), &state, request).await?;
+        let project = requester.who.project().map(str::to_owned);
         let id = RolloutId::new(new_id(&request.id)?);
-        let schedule = schedule::of(&state, &spec, &options, &plan.nodes);
-        let mut planned = Rollout::new(id, spec, plan, caller.actor, now());
-        planned.turns = schedule.map(|schedule| Turns::new(schedule.into()));
-        let mut message = rollout::whole_to_proto(&state, &planned);
-        options::add_drift(&state, &options, &mut message.status.get_or_insert_default().nodes);
-        // A plan is not a rollout yet, so it has no id, state or wait.
-        if let (Some(metadata), Some(status)) = (&mut message.metadata, &mut message.status) {
-            metadata.id.clear();
-            status.state.clear();
-            status.waiting_on = None;
-            let refusal = planned.plan.check_not_empty().err();
-            let restarts = restarts(&state, &options, &planned.plan.nodes);
-            let of_tenant = |(tenant, count): (&str, u32)| {
-                message!(v1::TenantRestarts { tenant: tenant.to_owned(), count })
-            };
-            status.restarts = restarts.into_iter().map(of_tenant).collect();
-            status.refusal = refusal.map(|it| it.to_string()).unwrap_or_default();
-            status.warnings.extend(kept);
-        }
-        Ok(message)
+        // This previews every node, and would keep other requests waiting on this thread.
+        let plan = move || plan(&state, resolved, project.as_deref(), id, caller);
+        tokio::task::spawn_blocking(plan).await.map_err(|_| ErrorKind::Stopping)?
     }
 
     async fn begin_rollout(
@@ -256,6 +234,42 @@ impl Api {
         let state = self.ledger.state();
         Ok(rollout::whole_to_proto(&state, &self.with_open_request(find(&state, &id.to_string())?)))
     }
+}
+
+/// The rollout that a request would start, with its warnings.
+fn plan(
+    state: &State,
+    resolved: ResolvedRollout,
+    project: Option<&str>,
+    id: RolloutId,
+    caller: Caller,
+) -> Result<v1::Rollout, RequestError> {
+    let ResolvedRollout { spec, options, nodes, image_bytes, warning } = resolved;
+    let plan = state.plan_rollout(&spec, &options, &nodes, image_bytes)?;
+    let mut kept = kept_by_rebuilds(state, &spec, &plan.nodes);
+    kept.extend(allocated(state, &spec, &plan.nodes).into_iter().chain(warning));
+    kept.extend(mistaken(project, state, &plan.nodes));
+    kept.extend(of_options(state, &options, &plan.nodes));
+    let schedule = schedule::of(state, &spec, &options, &plan.nodes);
+    let mut planned = Rollout::new(id, spec, plan, caller.actor, now());
+    planned.turns = schedule.map(|schedule| Turns::new(schedule.into()));
+    let mut message = rollout::whole_to_proto(state, &planned);
+    options::add_drift(state, &options, &mut message.status.get_or_insert_default().nodes);
+    // A plan is not a rollout yet, so it has no id, state or wait.
+    if let (Some(metadata), Some(status)) = (&mut message.metadata, &mut message.status) {
+        metadata.id.clear();
+        status.state.clear();
+        status.waiting_on = None;
+        let refusal = planned.plan.check_not_empty().err();
+        let restarts = restarts(state, &options, &planned.plan.nodes);
+        let of_tenant = |(tenant, count): (&str, u32)| {
+            message!(v1::TenantRestarts { tenant: tenant.to_owned(), count })
+        };
+        status.restarts = restarts.into_iter().map(of_tenant).collect();
+        status.refusal = refusal.map(|it| it.to_string()).unwrap_or_default();
+        status.warnings.extend(kept);
+    }
+    Ok(message)
 }
 
 /// All rollouts that are kept, the newest first.
