@@ -61,7 +61,7 @@ pub(crate) fn record(stored: &StoredEvent) -> Result<EventRecord, RequestError> 
     EventRecord::decode(&stored.record).map_err(|error| undecodable(stored, &error))
 }
 
-fn undecodable(stored: &StoredEvent, error: &serde_json::Error) -> RequestError {
+pub(crate) fn undecodable(stored: &StoredEvent, error: &serde_json::Error) -> RequestError {
     tracing::error!(revision = %stored.revision, %error, "a stored event does not decode");
     ErrorKind::Stored { what: format!("event {} does not decode", stored.revision) }.into()
 }

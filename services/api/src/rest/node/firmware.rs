@@ -126,16 +126,17 @@ pub(in crate::rest) async fn components(
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
     asked.version.has("firmware components", FIRMWARE_SINCE)?;
-    let (firmware, at) = told(&rest, &node).await?;
-    let state = rest.api.ledger.state();
+    let state = rest.api.state(Freshness::Latest).await?;
     let node = reference(&node)?.find(&state)?;
-    let initial = rest.api.initial_firmware_of(node)?.unwrap_or_default().components;
+    let last = rest.api.versions_of(node)?;
+    let (current, at) = last.map(|it| (it.components, FieldValue::At(it.at))).unwrap_or_default();
+    let initial = rest.api.initial_versions_of(node)?.map(|it| it.components).unwrap_or_default();
     let component = |component: &FirmwareComponent| {
         let initial = initial.iter().find(|it| it.name == component.name).unwrap_or(component);
         // Metal3 knows these two in lower case only.
         let lower = component.name.to_ascii_lowercase();
-        let is_renamed = ["bios", "bmc"].contains(&lower.as_str())
-            && firmware.components.iter().all(|it| it.name != lower);
+        let is_renamed =
+            ["bios", "bmc"].contains(&lower.as_str()) && current.iter().all(|it| it.name != lower);
         let flashed = state.flashed(node.id).get(&component.name);
         json!({
             "component": if is_renamed { &lower } else { &component.name },
@@ -147,7 +148,7 @@ pub(in crate::rest) async fn components(
         })
     };
     let fields = Query::new(pairs).take("fields");
-    let components = select(firmware.components.iter().map(component), fields.as_deref())?;
+    let components = select(current.iter().map(component), fields.as_deref())?;
     Ok(answer::ok(&json!({ "firmware": components })))
 }
 

@@ -285,6 +285,8 @@ async fn shows_firmware_and_sets_secure_boot_by_step() {
         secure_boot: Some(true),
         components: vec![component],
     };
+    let mut updated = firmware.clone();
+    updated.components[0].version = "2.2".to_owned();
     let done = StepResult::Firmware { firmware, power: PowerState::On };
     ironic.running.run_step("n1", done).await;
     let node = ironic.get("/v1/nodes/n1").await.body;
@@ -302,6 +304,14 @@ async fn shows_firmware_and_sets_secure_boot_by_step() {
     assert_eq!(
         (&parts["firmware"][0]["component"], &parts["firmware"][0]["current_version"]),
         (&json!("bmc"), &json!("2.1"))
+    );
+    ironic.put("/v1/nodes/n1/states/secure_boot", json!({"target": false})).await.expect(202);
+    let done = StepResult::Firmware { firmware: updated, power: PowerState::On };
+    ironic.running.run_step("n1", done).await;
+    let part = &ironic.get("/v1/nodes/n1/firmware").await.expect(200).body["firmware"][0];
+    assert_eq!(
+        (&part["initial_version"], &part["current_version"]),
+        (&json!("2.1"), &json!("2.2"))
     );
     ironic.get_in("1.39", bios).await.expect(404);
     ironic.put("/v1/nodes/n1/management/inject_nmi", json!({})).await.expect(204);
