@@ -6,6 +6,7 @@ import random
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import TypeVar
 
 from testbed.checks import check, wait_until
@@ -58,7 +59,7 @@ class Fleet:
         self.machines: list[Machine] = []
         self._allocations: list[str] = []
         self._configure()
-        self._record_console()
+        self._console_file = self._record_console()
 
     def sampled(self, position: int) -> Machine:
         """Rows use the newest rack, which a search in the order of enrollment reaches last."""
@@ -93,6 +94,8 @@ class Fleet:
             for allocations in pool.map(self._allocate, added):
                 self._allocations += allocations
         self.machines += added
+        # The logs of a large fleet's operations displace older lines.
+        self._fill_console_log()
 
     def pad_history(self, events: int) -> None:
         """Renews leases, which records one event for each, until the history has this length."""
@@ -143,20 +146,22 @@ class Fleet:
         host.cli("cluster", "settings", *(f"{key}={value}" for key, value in settings.items()))
         host.cli("node", "create", f"--name={writer.NODE}", "--driver=manual-management")
 
-    def _record_console(self) -> None:
-        """Adds a `fake` node with a console log, because the mock BMCs have no serial console."""
+    def _record_console(self) -> Path:
+        """Adds a `fake` node and returns its console, because the mock BMCs have no serial console."""
         host = self.host
         node = host.json("node", "create", f"--name={CONSOLE_NODE}", "--driver=fake", "--automated-clean=false")
         for words in ["manage"], ["provide"], ["deploy", *DEPLOYMENT]:
             host.cli("node", *words, CONSOLE_NODE, "--wait")
         host.cli("node", "console", CONSOLE_NODE, "--record=on")
+        return host.machine(node["metadata"]["id"]) / "console.log"
 
+    def _fill_console_log(self) -> None:
         def is_recorded() -> bool:
-            with (host.machine(node["metadata"]["id"]) / "console.log").open("a") as console:
+            with self._console_file.open("a") as console:
                 console.write("[  OK  ] Started a service of the tenant's system.\n" * 50)
             return len(self.sdk.logs.GetConsoleLog(GetConsoleLogRequest(node=CONSOLE_NODE)).lines) >= CONSOLE_LINES
 
-        host.wait_until(is_recorded, "the console log")
+        self.host.wait_until(is_recorded, "the console log")
 
     def _order(self, verb: str, machines: Sequence[Machine], submit: Callable[[str], object]) -> None:
         """Uses the SDK, which outwaits a site that is busy with the earlier orders. The command would give up."""
