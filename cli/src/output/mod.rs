@@ -109,7 +109,7 @@ impl Format {
                 .map_err(|error| error.to_string())
         };
         let text = match self {
-            Self::Yaml => match serde_norway::to_string(data) {
+            Self::Yaml => match bessemer_text::yaml::to_string(data) {
                 // The writer leaves characters that reverse the direction of text as they are.
                 // JSON, which is YAML, escapes them.
                 Ok(text) if escaped(&text) != text => json(),

@@ -1,7 +1,7 @@
 //! Finds user data and SSH keys that will have no effect at the first boot. No message quotes the
 //! user data, because those who may not read it see the messages.
 
-use serde_norway::Value;
+use serde_json::Value;
 
 use crate::yaml;
 
@@ -136,8 +136,8 @@ fn names_default(users: &Value) -> bool {
     match users {
         Value::String(names) => names.split(',').any(|name| name.trim() == "default"),
         // An entry without a name describes the default user.
-        Value::Sequence(users) => users.iter().any(|user| match user {
-            Value::Mapping(keys) => keys.get("name").is_none_or(names_default),
+        Value::Array(users) => users.iter().any(|user| match user {
+            Value::Object(keys) => keys.get("name").is_none_or(names_default),
             names => names_default(names),
         }),
         other => other.get("default").is_some_and(|it| !is_false(it)),

@@ -78,6 +78,9 @@ mod tests {
             b"#!/bin/sh\ncat <<END >dos.txt\na\r\nEND\n",
             b"#!/bin/sh\nexit\n\x1f\x8b\0\r\n",
             b"#cloud-config\na: !!binary aGk=\n",
+            b"#cloud-config\na: !!python/unicode b\n",
+            b"#cloud-config\nruncmd:\n- [wget, -O, -, example.com]\n",
+            b"#cloud-config\nhostname: \"a\"# as ordered\n",
         ] {
             assert_eq!(checked(same.into()).unwrap(), same);
         }

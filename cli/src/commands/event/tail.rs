@@ -53,7 +53,7 @@ fn line(event: &Event, format: Format) -> Result<String, Failure> {
         Format::Json => serde_json::to_string(&Printed::new(event))
             .map(|text| text + "\n")
             .map_err(|error| error.to_string()),
-        Format::Yaml => serde_norway::to_string(&Printed::new(event))
+        Format::Yaml => bessemer_text::yaml::to_string(&Printed::new(event))
             .map(|text| format!("---\n{text}"))
             .map_err(|error| error.to_string()),
         Format::Name => Ok(format!("{}\n", event.revision)),

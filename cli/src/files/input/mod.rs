@@ -1,7 +1,6 @@
 //! Files and standard input that a command reads, with their limits. No error quotes what was read:
 //! it may be a secret.
 
-mod spelled;
 pub(crate) mod yaml;
 
 use std::fs::File;
@@ -10,7 +9,6 @@ use std::path::Path;
 
 pub(crate) use bessemer_runtime::without_value;
 use serde_json::Value;
-pub(crate) use spelled::boolean;
 
 use crate::failure::Failure;
 
@@ -71,6 +69,15 @@ pub(crate) fn typed(text: &str) -> Value {
         Ok(value) => value,
         Err(_) => text.into(),
     }
+}
+
+/// A boolean field, which kubectl also takes as `yes`, `no`, `on` or `off`.
+pub(crate) fn boolean(value: &Value) -> Option<bool> {
+    value.as_bool().or_else(|| match value.as_str()?.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "y" | "on" => Some(true),
+        "false" | "no" | "n" | "off" => Some(false),
+        _ => None,
+    })
 }
 
 /// Whether the API, which carries numbers as doubles, returns the number as it was written.

@@ -1,12 +1,10 @@
-//! Parses YAML and JSON within limits. A text is measured, with its aliases expanded, before
-//! anything is built from it.
+//! Parses YAML and JSON. A number without quotes stays text unless JSON keeps it as it was written.
 
-use bessemer_text::yaml::check_limits;
-use serde::de::{self, DeserializeOwned, DeserializeSeed};
+use bessemer_text::yaml::{self, MergeKeyPolicy, Unquoted, YamlError};
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use super::spelled::{Shape, Spelled};
-use super::without_value;
+use super::{holds_text, typed, without_value};
 
 /// A text that is not one document of the expected shape.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +19,7 @@ pub(crate) enum DocumentError {
 
 /// One document.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, DocumentError> {
-    let mut documents = documents(text).map_err(|(_, reason)| DocumentError::Syntax(reason))?;
+    let mut documents = documents(text).map_err(|error| DocumentError::Syntax(error.reason))?;
     documents.retain(|document| !document.is_null());
     if documents.len() > 1 {
         return Err(DocumentError::Several { count: documents.len() });
@@ -36,55 +34,27 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, DocumentError>
     })
 }
 
-/// All documents. An error has the number of its document, from 1.
-pub(crate) fn documents(text: &str) -> Result<Vec<Value>, (usize, String)> {
-    let is_json = serde_json::from_str::<de::IgnoredAny>(text).is_ok();
-    // JSON's escapes for characters beyond 16 bits are not YAML.
-    let joined = is_json.then(|| with_joined_surrogates(text));
-    let text = joined.as_deref().unwrap_or(text);
-    check_limits(text)?;
-    let passes =
-        serde_norway::Deserializer::from_str(text).zip(serde_norway::Deserializer::from_str(text));
-    let parse = |((first, second), number)| {
-        let failed = |error: serde_norway::Error| (number, without_value(&error));
-        let shape: Shape = de::Deserialize::deserialize(first).map_err(failed)?;
-        // JSON quotes every string, so its types are unambiguous.
-        if is_json {
-            de::Deserialize::deserialize(second)
-        } else {
-            Spelled { shape: &shape, is_text: false }.deserialize(second)
-        }
-        .map_err(failed)
-    };
-    passes.zip(1..).map(parse).collect()
+/// All documents.
+pub(crate) fn documents(text: &str) -> Result<Vec<Value>, YamlError> {
+    // JSON quotes every string, so its types are unambiguous.
+    let is_json = serde_json::from_str::<IgnoredAny>(text).is_ok();
+    yaml::documents(text, MergeKeyPolicy::Merge, |Unquoted { key, written, value }| match value {
+        Value::Bool(_) | Value::Number(_) if is_json => value,
+        _ if key.is_some_and(holds_text) => written.into(),
+        Value::Bool(_) => value,
+        _ => typed(written),
+    })
 }
 
 /// All documents as the first release parsed them: with the parser's own types, and without merge
-/// keys. A document that it could not parse is null; a text beyond the limits has no documents.
+/// keys. An invalid text has none.
 pub(crate) fn legacy_documents(text: &str) -> Vec<Value> {
-    if check_limits(text).is_err() {
-        return Vec::new();
-    }
-    let documents = serde_norway::Deserializer::from_str(text);
-    documents.map(|document| de::Deserialize::deserialize(document).unwrap_or_default()).collect()
-}
-
-/// Replaces each pair of escapes such as `\\ud83d\\ude00` by its character.
-fn with_joined_surrogates(json: &str) -> String {
-    let (mut joined, mut rest) = (String::new(), json);
-    while let Some(at) = rest.find('\\') {
-        joined.push_str(&rest[..at]);
-        rest = &rest[at..];
-        let pair = rest
-            .get(..12)
-            .and_then(|pair| serde_json::from_str::<char>(&format!("\"{pair}\"")).ok());
-        match pair {
-            Some(character) => joined.push(character),
-            None => joined.push_str(&rest[..2]),
-        }
-        rest = &rest[if pair.is_some() { 12 } else { 2 }..];
-    }
-    joined + rest
+    let read = |Unquoted { written, value, .. }: Unquoted<'_>| match value {
+        // A number that overflows, such as the commit `1234e567`, was text. `.inf` was null.
+        Value::Null if written.contains(|it: char| it.is_ascii_digit()) => written.into(),
+        value => value,
+    };
+    yaml::documents(text, MergeKeyPolicy::AsOrdinary, read).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -95,23 +65,6 @@ mod tests {
     fn aliases_work_within_the_limits() {
         let value: Value = parse("a: &a [1, x]\nb: *a").unwrap();
         assert_eq!(value["b"], serde_json::json!([1, "x"]));
-    }
-
-    #[test]
-    fn texts_that_would_exhaust_memory_or_time_are_refused() {
-        let repeated =
-            |anchor: String, count| format!("a: &a {anchor}\nb: [{}]", vec!["*a"; count].join(","));
-        for (text, reason) in [
-            (repeated("x".repeat(1 << 20), 100), "aliases expanded"),
-            (repeated(format!("[{}]", vec!["~"; 2000].join(",")), 2000), "aliases expanded"),
-            ("[".repeat(100_000), "nested deeper"),
-            (r#"["]","#.repeat(100_000), "1000 brackets"),
-            (format!("{}1", "- ".repeat(50)), "nested deeper"),
-            (format!("[{}]", "1,".repeat(2_000_000)), "lines and values"),
-        ] {
-            let (_, message) = documents(&text).unwrap_err();
-            assert!(message.contains(reason), "{message}");
-        }
     }
 
     #[test]
@@ -128,6 +81,14 @@ mod tests {
             value["node"],
             serde_json::json!({"os": "22.10", "cpus": 4, "ipmi_password": "1234", "tag": "0x1F", "7": 1.5})
         );
+    }
+
+    #[test]
+    fn legacy_reading_has_the_types_of_the_first_release() {
+        let documents = legacy_documents("a: [22.10, 0x1F, 007, 1234e567, .inf]\n<<: {b: yes}");
+        let expected =
+            serde_json::json!({"a": [22.1, 31, "007", "1234e567", null], "<<": {"b": "yes"}});
+        assert_eq!(documents, [expected]);
     }
 
     #[test]

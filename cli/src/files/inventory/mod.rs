@@ -105,7 +105,7 @@ pub(crate) enum Unreadable {
 pub(crate) fn read(bytes: &[u8], options: &Options) -> Result<Inventory, Unreadable> {
     let documents = bessemer_runtime::text::decode(bytes)
         .map_err(|error| error.to_string())
-        .and_then(|text| yaml::documents(&text).map_err(|(_, reason)| reason));
+        .and_then(|text| yaml::documents(&text).map_err(|error| error.reason));
     let mut inventory = Inventory::default();
     let mut is_inventory = false;
     for (document, number) in documents.iter().flatten().zip(1..).filter(|it| !it.0.is_null()) {

@@ -156,8 +156,8 @@ fn parse(file: &str, text: &str) -> Result<Vec<Value>, Failure> {
         ))
         .hint(format!("bessemer node import {file}")));
     }
-    yaml::documents(text).map_err(|(number, reason)| {
-        Failure::refused(format!("{file}, document {number} is not valid YAML: {reason}"))
+    yaml::documents(text).map_err(|error| {
+        Failure::refused(format!("{file}, document {} is not valid YAML: {error}", error.document))
     })
 }
 

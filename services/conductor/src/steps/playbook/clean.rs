@@ -54,7 +54,9 @@ pub(crate) fn offered(context: &Context, node: &Node) -> Result<Vec<CleanStep>, 
     let text = std::fs::read(&file)
         .and_then(|it| bessemer_runtime::text::decode(&it))
         .map_err(|it| unreadable(&it))?;
-    let steps: Vec<CleanStep> = serde_norway::from_str(&text).map_err(|it| unreadable(&it))?;
+    let options = serde_saphyr::options! { with_snippet: false };
+    let steps: Vec<CleanStep> =
+        serde_saphyr::from_str_with_options(&text, options).map_err(|it| unreadable(&it))?;
     if let Some(step) = steps
         .iter()
         .find(|it| it.args["tags"]["required"] == true && it.args["tags"]["value"].is_null())

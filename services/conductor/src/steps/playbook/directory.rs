@@ -126,9 +126,9 @@ pub(super) fn has_ironic_form(playbook: &Path) -> bool {
 
 /// The `hosts` of all plays. `None` if a file cannot be read; Ansible then reports the cause.
 fn host_patterns(playbook: &Path, depth: usize) -> Option<String> {
-    let plays: Vec<serde_norway::Value> =
-        serde_norway::from_slice(&std::fs::read(playbook).ok()?).ok()?;
-    let of_play = |play: &serde_norway::Value| match play
+    let plays: Vec<serde_json::Value> =
+        serde_saphyr::from_slice(&std::fs::read(playbook).ok()?).ok()?;
+    let of_play = |play: &serde_json::Value| match play
         .get("import_playbook")
         .or_else(|| play.get("ansible.builtin.import_playbook"))
     {
