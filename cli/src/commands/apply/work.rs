@@ -1,5 +1,7 @@
 //! Executes a plan for all machines concurrently, and reads a node again after each step.
 
+use std::collections::HashMap;
+
 use bessemer_client::{Error, Goal, Refusal};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
@@ -31,14 +33,17 @@ impl Reconciler<'_> {
         let concerned =
             machines.iter().filter(|machine| !matches!(machine.usage, Usage::LeftAlone(_)));
         let names: Vec<_> = concerned.map(|machine| machine.name.clone()).collect();
-        let work = async |name: &str, show: Show<'_>| {
-            let machine = machines.iter().find(|machine| machine.name == name);
-            match machine.zip(plan.iter().find(|planned| planned.name == name)) {
-                Some((machine, planned)) => {
-                    Box::pin(self.bring(machine, planned, names.len(), show)).await
-                }
-                None => Err(Failure::refused(format!("no manifest describes `{name}`"))),
+        let machines: HashMap<_, _> = machines.iter().map(|it| (it.name.as_str(), it)).collect();
+        let plans: HashMap<_, _> = plan.iter().rev().map(|it| (it.name.as_str(), it)).collect();
+        let work = async |name: &str, show: Show<'_>| match machines
+            .get(name)
+            .copied()
+            .zip(plans.get(name).copied())
+        {
+            Some((machine, planned)) => {
+                Box::pin(self.bring(machine, planned, names.len(), show)).await
             }
+            None => Err(Failure::refused(format!("no manifest describes `{name}`"))),
         };
         together(&names, work).await
     }

@@ -213,8 +213,8 @@ impl Change {
 /// A callback that updates one node's progress.
 pub(crate) type Show<'a> = &'a dyn Fn(&Node);
 
-/// The result for each node name.
-pub(crate) type Outcomes = Vec<(String, Result<Node, Failure>)>;
+/// The result for each node name. The box keeps a failure from taking the kilobytes of a node.
+pub(crate) type Outcomes = Vec<(String, Result<Box<Node>, Failure>)>;
 
 /// The poll interval per node when `count` nodes are polled.
 pub(crate) fn poll_interval(count: usize) -> Duration {
@@ -234,7 +234,7 @@ pub(crate) async fn together(
     let one = async |name: &String| {
         let outcome = work(name, &|node| board.show(name, node)).await;
         board.ended(name, outcome.is_ok());
-        (name.clone(), outcome)
+        (name.clone(), outcome.map(Box::new))
     };
     let outcomes = stream::iter(names).map(&one).buffered(NODES_AT_ONCE).collect();
     board.drawn_until(outcomes).await
@@ -257,7 +257,7 @@ pub(crate) fn report(
     let (mut nodes, mut failures) = (Vec::new(), Vec::new());
     for (name, outcome) in outcomes {
         match outcome {
-            Ok(node) => nodes.push(node),
+            Ok(node) => nodes.push(*node),
             Err(failure) => {
                 eprintln!("{name}: {failure}");
                 failures.push(failure.exit());
