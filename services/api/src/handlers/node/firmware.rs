@@ -52,9 +52,10 @@ struct Components {
     components: Vec<FirmwareComponent>,
 }
 
-/// How many of a node's earliest events are searched for its first firmware record, and how many
-/// of them are read at a time.
+/// The number of a node's earliest events that are searched for its first firmware report.
 const EARLY_EVENTS: usize = 256;
+
+/// The search reads small pages, because the first report is usually among the first events.
 const EVENTS_AT_ONCE: usize = 8;
 
 fn envelope(stored: &StoredEvent) -> Result<Envelope<'_>, RequestError> {
