@@ -28,7 +28,7 @@ pub(crate) enum ArgumentError {
     NoObject { error: yaml::DocumentError },
     #[error("cannot be read: {error}")]
     File { error: io::Error },
-    #[error("is not of the form 90, 90s, 10m, 2h or 30d")]
+    #[error("is not of the form 90, 90s, 10m, 1h30m or 30d")]
     NoDuration,
     #[error("has `multiple`, which applies only to conditions")]
     MultipleInAction,
@@ -151,20 +151,18 @@ fn given_or_in_file(text: &str, first: char) -> Result<String, ArgumentError> {
     input::value(text).map_err(|error| ArgumentError::File { error })
 }
 
-/// `90`, `90s`, `10m`, `2h` or `30d`. There is no upper limit, so callers must use checked
-/// arithmetic when they add it to a time.
+/// A number of seconds, or a text such as `10m`, `1h30m` or `30d`, rounded up to whole seconds.
+/// Callers must use checked arithmetic when they add it to a time.
 pub(crate) fn duration(text: &str) -> Result<Duration, ArgumentError> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let seconds_each = match unit {
-        "" | "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        "d" => 24 * 3600,
-        _ => return Err(ArgumentError::NoDuration),
-    };
-    let number: u64 = number.parse().map_err(|_| ArgumentError::NoDuration)?;
-    Ok(Duration::from_secs(number.saturating_mul(seconds_each)))
+    if let Ok(seconds) = text.parse() {
+        return Ok(Duration::from_secs(seconds));
+    }
+    // The library reads `30M` as months, which would make a token for half an hour last for years.
+    if text.contains('M') {
+        return Err(ArgumentError::NoDuration);
+    }
+    let exact = humantime::parse_duration(text).map_err(|_| ArgumentError::NoDuration)?;
+    Ok(Duration::from_secs(exact.as_secs().saturating_add((exact.subsec_nanos() > 0).into())))
 }
 
 /// Options of every mutating request.
@@ -279,10 +277,11 @@ mod tests {
     #[test]
     fn durations_have_seconds_minutes_hours_and_days() {
         let cases = [("90", 90), ("90s", 90), ("10m", 600), ("2h", 7200), ("30d", 2_592_000)];
-        for (text, seconds) in cases {
+        let mixed = [("1h30m", 5400), ("2h05m", 7500), ("1w", 604_800), ("1.5s", 2), ("1ms", 1)];
+        for (text, seconds) in cases.into_iter().chain(mixed) {
             assert_eq!(duration(text).ok(), Some(Duration::from_secs(seconds)));
         }
-        for wrong in ["", "s", "1w", "-1", "1.5s", "99999999999999999999"] {
+        for wrong in ["", "s", "30M", "1h30", "-1", "1.5", "99999999999999999999"] {
             duration(wrong).unwrap_err();
         }
     }
@@ -290,7 +289,7 @@ mod tests {
     #[test]
     fn long_durations_are_accepted() {
         assert_eq!(duration("40000d").ok(), Some(Duration::from_secs(3_456_000_000)));
-        assert_eq!(duration("18446744073709551615d").ok(), Some(Duration::from_secs(u64::MAX)));
+        assert_eq!(duration("18446744073709551615").ok(), Some(Duration::from_secs(u64::MAX)));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::io::{self, Seek, Write};
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use atomic_write_file::AtomicWriteFile;
 use bessemer_client::Error;
 use bessemer_domain::ErrorCode;
 use bessemer_proto::message;
@@ -23,7 +24,7 @@ use tar::{Builder, Header};
 use crate::commands::doctor;
 use crate::commands::event::{Printed, export_history};
 use crate::failure::Failure;
-use crate::output::{AtomicFile, json as message_json, print};
+use crate::output::{file, json as message_json, print};
 use crate::session::Session;
 
 /// The API's maximum page size.
@@ -49,7 +50,7 @@ pub(crate) struct SupportBundle {
 
 /// The archive, and the items that could not be collected.
 struct Bundle {
-    archive: Builder<GzEncoder<File>>,
+    archive: Builder<GzEncoder<AtomicWriteFile>>,
     taken_unix_seconds: u64,
     missing: Vec<String>,
 }
@@ -57,14 +58,13 @@ struct Bundle {
 impl SupportBundle {
     /// Collection is best effort: items that fail are listed in the bundle.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let unfinished = AtomicFile::beside(&self.file)?;
-        let archive = Builder::new(GzEncoder::new(unfinished.create()?, Compression::default()));
+        let archive =
+            Builder::new(GzEncoder::new(file::create(&self.file)?, Compression::default()));
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut bundle = Bundle { archive, taken_unix_seconds: now.as_secs(), missing: Vec::new() };
-        self.fill(session, &mut bundle).await.map_err(|error| unfinished.broken(&error))?;
+        self.fill(session, &mut bundle).await.map_err(file::not_written(&self.file))?;
         let missing = std::mem::take(&mut bundle.missing);
-        bundle.finish().map_err(|error| unfinished.broken(&error))?;
-        unfinished.finish()?;
+        bundle.finish().map_err(file::not_written(&self.file))?;
         if session.format.is_data() {
             return session.format.data(&json!({ "file": self.file, "missing": missing }));
         }
@@ -142,9 +142,7 @@ impl Bundle {
     }
 
     fn finish(self) -> io::Result<()> {
-        let mut file = self.archive.into_inner()?.finish()?;
-        file.flush()?;
-        file.sync_all()
+        self.archive.into_inner()?.finish()?.commit()
     }
 }
 

@@ -6,6 +6,7 @@ use bessemer_proto::v1::{
     Template, TemplateSpec, UpdateTemplateRequest,
 };
 use clap::Subcommand;
+use strum::IntoStaticStr;
 
 use crate::arguments::{KeyValue, Mutation, Version, object};
 use crate::commands::step_argument::RequestedSteps;
@@ -57,18 +58,17 @@ fn names(template: &Template) -> String {
     named.collect::<Vec<_>>().join(", ")
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub(crate) enum Kind {
     DeployTemplate,
     Runbook,
 }
 
 impl Kind {
+    #[deprecated = "STRUM"]
     const fn as_str(self) -> &'static str {
-        match self {
-            Self::DeployTemplate => "deploy_template",
-            Self::Runbook => "runbook",
-        }
+        self.into_str()
     }
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 use crate::files::input;
-use crate::output::{AtomicFile, Format, Table, print};
+use crate::output::{Format, Table, print};
 
 /// Selects the context if neither `--context` nor `--api` is given. It is not bound to `--context`,
 /// because it would then override `--api`.
@@ -198,10 +198,8 @@ impl Contexts {
         if let Some(directory) = file.parent() {
             std::fs::create_dir_all(directory).map_err(|error| failed(&error))?;
         }
-        let unfinished = AtomicFile::beside(file)?;
-        let mut out = unfinished.create()?;
-        out.write_all(text.as_bytes()).and_then(|()| out.sync_all()).map_err(|it| failed(&it))?;
-        unfinished.finish()
+        let mut out = crate::output::file::create(file)?;
+        out.write_all(text.as_bytes()).and_then(|()| out.commit()).map_err(|it| failed(&it))
     }
 
     fn find(&self, name: &str, file: &Path) -> Result<&Context, Failure> {

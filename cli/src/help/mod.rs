@@ -1,8 +1,6 @@
-//! The help pages. clap parses the arguments, and has neither groups of commands nor a short form
-//! that leaves options out.
+//! The help pages. clap renders them; this module adds examples and groups of commands, and
+//! shortens the page for `-h`.
 
-mod layout;
-mod page;
 #[cfg(test)]
 mod tests;
 
@@ -11,12 +9,16 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Command, CommandFactory};
+use clap::{Arg, Command, CommandFactory};
+use console::style;
 use serde::Deserialize;
 
-use self::page::Page;
 use crate::command_line::CommandLine;
 use crate::output::print_unescaped;
+
+const WIDTH: usize = 100;
+
+const SHORT_FOOTER: &str = "`--help` describes all options, including the global ones.";
 
 /// The verbs of MAAS, and the commands of `node` that do the same.
 const SYNONYMS: [(&str, &str); 2] = [("release", "undeploy"), ("commission", "inspect")];
@@ -69,45 +71,85 @@ fn suggest_synonym(error: &mut clap::Error) {
     }
 }
 
-/// The page that valid arguments ask for, which begin with the program.
+/// The page that the arguments ask for. They begin with the program.
 fn requested(arguments: &[OsString]) -> String {
-    let root = CommandLine::command();
-    let mut path = vec![&root];
-    let mut is_long = false;
-    let mut words = arguments.iter().skip(1).map(|it| it.to_string_lossy());
-    while let Some(word) = words.next() {
-        let current = path[path.len() - 1];
-        if word == "-h" || word == "--help" {
-            is_long = word == "--help";
-            break;
-        } else if let Some(next) = current.find_subcommand(&*word) {
-            path.push(next);
-        } else if word == "help" && current.has_subcommands() {
-            is_long = true;
-        } else if takes_next_word(&root, &word) {
-            words.next();
+    let root = with_topics(CommandLine::command(), "", &mut topics()).term_width(WIDTH);
+    let Err(help) = root.try_get_matches_from(arguments) else { return String::new() };
+    match console::colors_enabled() {
+        true => help.render().ansi().to_string(),
+        false => help.render().to_string(),
+    }
+}
+
+/// Completes the help of a command and of those below it.
+fn with_topics(command: Command, path: &str, topics: &mut BTreeMap<String, Topic>) -> Command {
+    let topic = topics.remove(path).unwrap_or_default();
+    let command = command.mut_args(|argument| shorten(argument, &topic.common));
+    let command = command.mut_subcommands(|below| {
+        let path = format!("{path} {}", below.get_name());
+        with_topics(below, path.trim_start(), topics)
+    });
+
+    let others = command.get_arguments().filter(|argument| {
+        argument.is_hide_short_help_set() && !argument.is_global_set() && !argument.is_hide_set()
+    });
+    let others: Vec<_> = others.filter_map(Arg::get_long).map(|long| format!("--{long}")).collect();
+    let mut after = Vec::new();
+    if !topic.examples.is_empty() {
+        let lines: String = topic.examples.lines().map(|line| format!("\n  {line}")).collect();
+        after.push(heading("Examples") + &lines);
+    }
+    after.extend(command.get_after_help().map(ToString::to_string));
+    let long = after.join("\n\n");
+    if !others.is_empty() {
+        after.insert(0, format!("{} {}", heading("More options"), others.join(" ")));
+    }
+    after.push(SHORT_FOOTER.to_owned());
+    let command = command.after_help(after.join("\n\n")).after_long_help(long);
+    if topic.groups.is_empty() { command } else { with_groups(command, path, &topic.groups) }
+}
+
+/// `-h` shows the first sentence of a common option, and leaves the other options out.
+fn shorten(argument: Arg, common: &[String]) -> Arg {
+    let is_listed = common.iter().any(|long| argument.get_long() == Some(long));
+    let is_common = argument.is_positional() || common.is_empty() || is_listed;
+    let is_shown = is_common && !argument.is_global_set();
+    let short = argument.get_help().map(ToString::to_string).unwrap_or_default();
+    let long = argument.get_long_help().map_or_else(|| short.clone(), ToString::to_string);
+    let argument = argument.help(first_sentence(&short)).long_help(long);
+    // The value of a variable may be a token.
+    let takes_values = argument.get_action().takes_values();
+    argument.hide_short_help(!is_shown).hide_env_values(takes_values)
+}
+
+/// clap lists all subcommands under one heading.
+fn with_groups(command: Command, path: &str, groups: &[(String, Vec<String>)]) -> Command {
+    let mut short = heading("Commands");
+    let mut long = Vec::new();
+    for (title, names) in groups {
+        short += &format!("\n  {title:<16} {}", names.join(", "));
+        let mut section = heading(&format!("{title} commands"));
+        for below in names.iter().filter_map(|name| command.find_subcommand(name)) {
+            let about = below.get_about().map(ToString::to_string).unwrap_or_default();
+            section += &format!("\n  {:<16} {}", below.get_name(), first_sentence(&about));
         }
+        long.push(section);
     }
-    render(&path, is_long)
+    let name = format!("bessemer {path}");
+    command
+        .mut_subcommands(|below| below.hide(true))
+        .override_usage(format!("{} [OPTIONS] <COMMAND>", name.trim_end()))
+        .before_help(short)
+        .before_long_help(long.join("\n\n"))
+        .help_template(
+            "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}{all-args}{after-help}",
+        )
 }
 
-/// Only a global option can stand before a subcommand.
-fn takes_next_word(root: &Command, word: &str) -> bool {
-    let mut options = root.get_arguments().filter(|it| !it.is_require_equals_set());
-    options.any(|it| {
-        it.get_long().is_some_and(|long| word.strip_prefix("--") == Some(long))
-            || it.get_short().is_some_and(|short| word == format!("-{short}"))
-    })
+fn heading(title: &str) -> String {
+    style(format!("{title}:")).bold().underlined().to_string()
 }
 
-fn render(path: &[&Command], is_long: bool) -> String {
-    let names: Vec<_> = path.iter().map(|it| it.get_name()).collect();
-    let topic = topics().remove(&names[1..].join(" ")).unwrap_or_default();
-    let mut command = path[path.len() - 1].clone().bin_name(names.join(" "));
-    if path.len() > 1 {
-        command = command.args(path[0].get_arguments().filter(|it| it.is_global_set()));
-    }
-    // This also completes the arguments, without building every command below this one.
-    let usage = command.render_usage().to_string();
-    Page { root: path[0], command: &command, usage, topic, is_long }.render()
+fn first_sentence(text: &str) -> String {
+    text.split(". ").next().unwrap_or_default().trim_end_matches('.').to_owned()
 }

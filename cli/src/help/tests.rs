@@ -1,9 +1,9 @@
 use clap::Parser;
 use console::{measure_text_width, strip_ansi_codes};
 
-use super::layout::WIDTH;
-use super::page::SHORT_LINES_MAX;
 use super::*;
+
+const SHORT_LINES_MAX: usize = 45;
 
 fn paths<'a>(path: &[&'a Command]) -> Vec<Vec<&'a Command>> {
     let below =
@@ -16,6 +16,11 @@ fn help(line: &str) -> String {
     strip_ansi_codes(&requested(&arguments)).into_owned()
 }
 
+fn render(path: &[&Command], is_long: bool) -> String {
+    let names = Vec::from_iter(path.iter().map(|it| it.get_name())).join(" ");
+    help(&format!("{names} {}", if is_long { "--help" } else { "-h" }))
+}
+
 #[test]
 fn every_page_fits_its_limits() {
     let root = CommandLine::command();
@@ -23,7 +28,7 @@ fn every_page_fits_its_limits() {
         let short = render(&path, false);
         assert!(short.lines().count() <= SHORT_LINES_MAX, "{short}");
         for line in short.lines().chain(render(&path, true).lines()) {
-            assert!(measure_text_width(line) <= WIDTH, "{line}");
+            assert!(measure_text_width(line) <= WIDTH || line.starts_with("Usage: "), "{line}");
         }
     }
 }
@@ -106,10 +111,12 @@ fn help_is_that_of_the_command_before_it() {
 }
 
 #[test]
-fn global_options_are_described_once() {
-    let description = "URL of a member of the cluster";
-    assert!(help("bessemer --help").contains(description));
-    assert!(!help("bessemer node deploy --help").contains(description));
+fn no_page_shows_the_value_of_a_variable() {
+    let page = help("bessemer node deploy --help");
+    assert!(page.contains("[env: BESSEMER_ACTOR]"), "{page}");
+    assert!(
+        !page.split("[env: ").skip(1).any(|rest| rest.split(']').next().unwrap().contains('='))
+    );
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Prints resources as tables or machine-readable data. Makes no RPCs.
 
 mod escape;
-mod file;
+pub(crate) mod file;
 mod message;
 mod table;
 
@@ -13,7 +13,6 @@ use prost::{Message, Name};
 use serde::Serialize;
 
 pub(crate) use escape::{escaped, escaped_with_styles};
-pub(crate) use file::AtomicFile;
 pub(crate) use message::{MessageError, from_json, json};
 pub(crate) use table::{Table, fields};
 

@@ -1,11 +1,12 @@
 //! Authenticates callers, and enforces permissions and rate limits.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bessemer_runtime::tls::Peer;
 use bessemer_wire::RequestError;
+use parking_lot::RwLock;
 
 use crate::limit::Limits;
 use crate::oidc::Provider;
@@ -126,7 +127,7 @@ impl Guard {
 
     /// Replaces the site's rules, also in all clones.
     pub fn follow(&self, rules: SiteRules) {
-        *self.site.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+        *self.site.write() = Arc::new(rules);
     }
 
     /// Sets the source that [`Self::refresh`] asks, also in all clones. Only the first one counts.
@@ -162,7 +163,7 @@ impl Guard {
     /// The site's rules.
     #[must_use]
     pub fn site(&self) -> Arc<SiteRules> {
-        Arc::clone(&self.site.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.site.read())
     }
 
     /// The tokens in the token file, each with its hash.
@@ -173,14 +174,14 @@ impl Guard {
 
     /// Replaces the trusted identity provider, also in all clones.
     pub fn trust(&self, provider: Option<Provider>) {
-        let mut current = self.current_provider.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current_provider.write();
         *current = provider.map(Arc::new);
     }
 
     /// The identity provider that is trusted now.
     #[must_use]
     pub fn current_provider(&self) -> Option<Arc<Provider>> {
-        self.current_provider.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current_provider.read().clone()
     }
 
     /// The identity provider with which the guard was created.

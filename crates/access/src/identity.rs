@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use strum::{Display, IntoStaticStr, VariantArray};
+
 /// The prefix of the identity URI in a certificate.
 const SCHEME: &str = "bessemer://";
 
@@ -10,7 +12,10 @@ const SCHEME: &str = "bessemer://";
 const NAME_BYTES_MAX: usize = 200;
 
 /// The role of a user or service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Display, IntoStaticStr, VariantArray,
+)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Role {
     /// A user with full access.
     Admin,
@@ -31,30 +36,9 @@ pub enum Role {
 }
 
 impl Role {
-    pub const ALL: [Self; 8] = [
-        Self::Admin,
-        Self::Operator,
-        Self::Auditor,
-        Self::Reader,
-        Self::Member,
-        Self::Conductor,
-        Self::ImageCache,
-        Self::Agent,
-    ];
-
-    /// The name in certificates and token files.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Admin => "admin",
-            Self::Operator => "operator",
-            Self::Auditor => "auditor",
-            Self::Reader => "reader",
-            Self::Member => "member",
-            Self::Conductor => "conductor",
-            Self::ImageCache => "image-cache",
-            Self::Agent => "agent",
-        }
+        self.into_str()
     }
 
     /// Whether this is a user role, which may authenticate by token.
@@ -67,12 +51,6 @@ impl Role {
     #[must_use]
     pub const fn calls_as(self) -> Self {
         if matches!(self, Self::Auditor) { Self::Reader } else { self }
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 
@@ -89,7 +67,7 @@ impl FromStr for Role {
     type Err = InvalidIdentity;
 
     fn from_str(text: &str) -> Result<Self, InvalidIdentity> {
-        Self::ALL.into_iter().find(|role| role.as_str() == text).ok_or_else(|| InvalidIdentity {
+        Self::VARIANTS.iter().copied().find(|role| role.as_str() == text).ok_or_else(|| InvalidIdentity {
             given: text.to_owned(),
             reason: "is not a role; use one of admin, operator, auditor, reader, member, conductor, image-cache and agent",
         })

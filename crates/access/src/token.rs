@@ -4,12 +4,13 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bessemer_wire::format_version::TextFormat;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use crate::identity::InvalidIdentity;
@@ -119,7 +120,7 @@ impl Tokens {
     }
 
     fn entries(&self) -> Arc<Entries> {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.held.lock();
         if held.checked_at.elapsed() >= RELOAD_INTERVAL {
             held.checked_at = Instant::now();
             match bessemer_runtime::text::read(&self.path) {

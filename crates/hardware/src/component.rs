@@ -1,7 +1,10 @@
 //! Firmware components, and the names that select them.
 
+use strum::{EnumString, IntoStaticStr, VariantArray};
+
 /// The part of a machine that an image is for. It decides how the image becomes active.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Role {
     /// The BMC that serves the requests.
     Bmc,
@@ -15,18 +18,9 @@ pub enum Role {
 }
 
 impl Role {
-    /// All roles.
-    pub const ALL: [Self; 4] = [Self::Bmc, Self::Bios, Self::Logic, Self::Device];
-
-    /// The name in checkpoints.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Bmc => "bmc",
-            Self::Bios => "bios",
-            Self::Logic => "logic",
-            Self::Device => "device",
-        }
+        self.into_str()
     }
 
     /// The role that the words of a name or an id indicate.

@@ -1,6 +1,7 @@
 //! Firmware images: their way to the BMC, and how they become active.
 
 use futures::stream::BoxStream;
+use strum::{EnumString, IntoStaticStr, VariantArray};
 
 use crate::{Role, StagedTask};
 
@@ -50,7 +51,10 @@ pub struct Written {
 }
 
 /// The way in which an image becomes active, from the least disruptive to the most.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, EnumString, IntoStaticStr, VariantArray,
+)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Activation {
     /// By itself.
     Automatic,
@@ -63,19 +67,9 @@ pub enum Activation {
 }
 
 impl Activation {
-    /// All ways.
-    pub const ALL: [Self; 4] =
-        [Self::Automatic, Self::BmcRestart, Self::ServerRestart, Self::PowerCycle];
-
-    /// The name in checkpoints.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Automatic => "automatic",
-            Self::BmcRestart => "bmc_restart",
-            Self::ServerRestart => "server_restart",
-            Self::PowerCycle => "power_cycle",
-        }
+        self.into_str()
     }
 }
 

@@ -113,6 +113,8 @@ fn bsd_line(line: &str) -> Option<(Digest, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use strum::VariantArray;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -181,7 +183,9 @@ mod tests {
 
     #[test]
     fn selects_strongest_digest_in_any_order() {
-        let lines = Algorithm::ALL.map(|algorithm| format!("{}  d", digest(algorithm, 'b')));
+        let lines = Vec::from_iter(
+            Algorithm::VARIANTS.iter().map(|&algorithm| format!("{}  d", digest(algorithm, 'b'))),
+        );
         let [weak, middle, strong] = &lines;
         let strongest = digest(Algorithm::Sha512, 'b');
         assert_eq!(found(&format!("{weak}\n{strong}\n{middle}"), "d"), Ok(strongest.clone()));

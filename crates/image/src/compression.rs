@@ -1,12 +1,13 @@
 //! Whole-file compression (`.img.xz`, `.qcow2.gz`).
 
-use std::fmt;
 use std::io::{self, BufReader, Read};
 
 use liblzma::stream::CONCATENATED;
+use strum::{Display, IntoStaticStr};
 
 /// How a source is compressed as a whole.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Display, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Compression {
     /// RFC 1952, including multi-member files.
     Gzip,
@@ -29,15 +30,9 @@ const XZ_MEMORY_BYTES: u64 = 128 << 20;
 const ZSTD_WINDOW_LOG: u32 = 27;
 
 impl Compression {
-    /// The name of the tool that makes it.
+    #[deprecated = "STRUM"]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Gzip => "gzip",
-            Self::Xz => "xz",
-            Self::Zstd => "zstd",
-            Self::Bzip2 => "bzip2",
-            Self::Lzma => "lzma",
-        }
+        self.into_str()
     }
 
     /// Returns a decompressing reader that verifies the trailer: a truncated or damaged source is
@@ -69,11 +64,5 @@ impl Compression {
             }
             Self::Bzip2 => Box::new(bzip2::bufread::MultiBzDecoder::new(source)),
         })
-    }
-}
-
-impl fmt::Display for Compression {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }

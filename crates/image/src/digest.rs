@@ -6,10 +6,26 @@ use std::str::FromStr;
 use md5::{Digest as _, Md5};
 use ring::digest::{Context, SHA256, SHA512};
 use serde::{Deserialize, Serialize};
+use strum::{Display, IntoStaticStr, VariantArray};
 
 /// A digest algorithm, weakest first, so that `max` picks the strongest.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Deserialize,
+    Eq,
+    Hash,
+    Ord,
+    PartialEq,
+    PartialOrd,
+    Serialize,
+    Display,
+    IntoStaticStr,
+    VariantArray,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Algorithm {
     /// 128 bits. Detects corruption but not tampering. Ironic still accepts it.
     Md5,
@@ -20,16 +36,9 @@ pub enum Algorithm {
 }
 
 impl Algorithm {
-    /// All algorithms, weakest first.
-    pub const ALL: [Self; 3] = [Self::Md5, Self::Sha256, Self::Sha512];
-
-    /// The name users write: `md5`, `sha256`, `sha512`.
+    #[deprecated = "STRUM"]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Md5 => "md5",
-            Self::Sha256 => "sha256",
-            Self::Sha512 => "sha512",
-        }
+        self.into_str()
     }
 
     /// Length of a digest in bytes.
@@ -43,7 +52,7 @@ impl Algorithm {
 
     /// The algorithm whose digests have `digits` hexadecimal digits.
     pub fn from_hex_length(digits: usize) -> Option<Self> {
-        Self::ALL.into_iter().find(|algorithm| algorithm.digest_bytes() * 2 == digits)
+        Self::VARIANTS.iter().copied().find(|algorithm| algorithm.digest_bytes() * 2 == digits)
     }
 
     /// The algorithm of the raw image's digest, by Ironic's rule: a sha512 of the source asks for a
@@ -58,18 +67,13 @@ impl Algorithm {
     }
 }
 
-impl fmt::Display for Algorithm {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
 impl FromStr for Algorithm {
     type Err = InvalidDigest;
 
     fn from_str(text: &str) -> Result<Self, InvalidDigest> {
-        Self::ALL
-            .into_iter()
+        Self::VARIANTS
+            .iter()
+            .copied()
             .find(|algorithm| text.eq_ignore_ascii_case(algorithm.name()))
             .ok_or_else(|| InvalidDigest::UnknownAlgorithm { name: text.to_owned() })
     }

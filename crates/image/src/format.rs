@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use strum::{Display, IntoStaticStr, VariantArray};
 
 use crate::compression::Compression;
 
@@ -15,8 +16,21 @@ pub const VERBATIM: &str = "file";
 pub const PROBE_BYTES: usize = 36 << 10;
 
 /// A disk format that can be prepared, as users declare it.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, PartialEq, Serialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Deserialize,
+    Eq,
+    Hash,
+    PartialEq,
+    Serialize,
+    Display,
+    IntoStaticStr,
+    VariantArray,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum DiskFormat {
     /// The bytes of the disk. GPT and MBR disks and ISO images are raw.
     Raw,
@@ -33,26 +47,9 @@ pub enum DiskFormat {
 }
 
 impl DiskFormat {
-    /// Every format.
-    pub const ALL: [Self; 6] =
-        [Self::Raw, Self::Qcow2, Self::Vmdk, Self::Vhd, Self::Vhdx, Self::Vdi];
-
-    /// The name used by Ironic and Glance.
+    #[deprecated = "STRUM"]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Raw => "raw",
-            Self::Qcow2 => "qcow2",
-            Self::Vmdk => "vmdk",
-            Self::Vhd => "vhd",
-            Self::Vhdx => "vhdx",
-            Self::Vdi => "vdi",
-        }
-    }
-}
-
-impl fmt::Display for DiskFormat {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
+        self.into_str()
     }
 }
 
@@ -68,7 +65,7 @@ impl FromStr for DiskFormat {
 
     fn from_str(name: &str) -> Result<Self, UnknownDiskFormat> {
         let lower = name.to_ascii_lowercase();
-        let known = Self::ALL.into_iter().find(|format| format.name() == lower);
+        let known = Self::VARIANTS.iter().copied().find(|format| format.name() == lower);
         match lower.as_str() {
             // Ironic's inspector calls partitioned raw disks `gpt` and users copy that.
             "gpt" | "mbr" | "iso" => Ok(Self::Raw),
@@ -272,11 +269,11 @@ mod tests {
     #[test]
     fn rejects_wrong_declared_format() {
         let raw = [Content::Gpt, Content::Mbr, Content::Iso, Content::Plain];
-        let images = DiskFormat::ALL.map(|format| (Content::Image(format), format));
+        let images = DiskFormat::VARIANTS.iter().map(|&format| (Content::Image(format), format));
         let contents = raw.map(|content| (content, DiskFormat::Raw)).into_iter();
         for (content, found) in contents.chain(images.into_iter().skip(1)) {
             assert_eq!(content.check(None), Ok(found));
-            for declared in DiskFormat::ALL {
+            for &declared in DiskFormat::VARIANTS {
                 let may_be_fixed_vhd = found == DiskFormat::Raw && declared == DiskFormat::Vhd;
                 let expected = match declared {
                     declared if declared == found || may_be_fixed_vhd => Ok(declared),
@@ -292,11 +289,14 @@ mod tests {
 
     #[test]
     fn parses_common_format_names() {
-        for format in DiskFormat::ALL {
+        for &format in DiskFormat::VARIANTS {
             assert_eq!(format.name().to_ascii_uppercase().parse(), Ok(format));
         }
         assert_eq!(("GPT".parse(), "vpc".parse()), (Ok(DiskFormat::Raw), Ok(DiskFormat::Vhd)));
         let unknown = "qed".parse::<DiskFormat>().unwrap_err().to_string();
-        assert!(DiskFormat::ALL.iter().all(|format| unknown.contains(format.name())), "{unknown}");
+        assert!(
+            DiskFormat::VARIANTS.iter().all(|format| unknown.contains(format.name())),
+            "{unknown}"
+        );
     }
 }

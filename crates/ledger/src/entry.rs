@@ -1,12 +1,13 @@
 //! The payload of a log entry. Commands are encoded once by the proposing member, and decoded once
 //! by each other member.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::{fmt, io};
 
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, Revision, Timestamp, Tip};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -158,7 +159,7 @@ impl Batch {
 
     /// The commands, in order, to be applied.
     pub(crate) fn commands(&self) -> Result<Commands, BatchError> {
-        let packed = self.commands.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let packed = self.commands.lock().take();
         if let Some(packed) = packed {
             return Ok(Commands::Packed(packed.into_iter()));
         }

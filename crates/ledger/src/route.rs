@@ -1,9 +1,10 @@
 //! Finds the leader, or waits for one.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -55,13 +56,13 @@ impl Route {
 
     /// Records contact from a leader.
     pub(crate) fn record_leader_contact(&self) {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.heard.lock() = Some(Instant::now());
     }
 
     /// The leader, unless contact with it is lost. Raft reports the last leader until another is
     /// elected.
     pub(crate) fn present_leader(&self, metrics: &RaftMetrics) -> Option<MemberId> {
-        let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = *self.heard.lock();
         let is_heard = heard.is_some_and(|at| at.elapsed() <= self.silence_max);
         // A new leader may have no responses yet, but has had recent contact with its predecessor.
         metrics.current_leader.filter(|leader| {

@@ -8,11 +8,12 @@
 //! applied, and by then the member could have voted in a cluster that was restored meanwhile.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::{fs, io};
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::ClusterId;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -98,7 +99,7 @@ impl MemberIdentity {
 
     /// Stores the history id durably.
     pub(crate) fn store_history(&self, history: &str) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         if self.history.borrow().as_deref() == Some(history) {
             return Ok(());
         }
@@ -113,7 +114,7 @@ impl MemberIdentity {
 
     /// Admits the member permanently. The file is durable when this returns.
     pub(crate) fn admit(&self) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         self.write(self.history.borrow().clone())?;
         self.admission.send_if_modified(|admission| match admission {
             Admission::Waits(_) => {

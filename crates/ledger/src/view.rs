@@ -4,9 +4,10 @@
 //! must be brief. A slower reader clones the state, which is cheap, but makes later commands copy
 //! on write.
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use bessemer_domain::{FeatureLevel, State};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use crate::raft::LogId;
@@ -59,10 +60,9 @@ impl ViewWriter {
         (Self { state, reached: sender }, view)
     }
 
-    /// Ignores poisoning: a panic during an update stops the member, and the state stays readable
-    /// until then.
+    /// A panic during an update stops the member, and the state stays readable until then.
     pub(crate) fn change(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 
     /// Notifies waiters that the state has reached `last_applied`.
@@ -81,14 +81,14 @@ impl ViewWriter {
     }
 
     pub(crate) fn state(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 }
 
 impl View {
     /// Reads the state. Applying is blocked meanwhile.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        look(&self.state.read().unwrap_or_else(PoisonError::into_inner))
+        look(&self.state.read())
     }
 
     /// A copy of the state.

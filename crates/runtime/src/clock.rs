@@ -3,8 +3,9 @@
 //! A reference time is carried forward by the monotonic clock, so a step of the host's own clock is
 //! outvoted from its first moment.
 
-use std::sync::{PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime};
+
+use parking_lot::RwLock;
 
 /// The host's own clock is used while it is this close to the reference.
 pub const TOLERANCE: Duration = Duration::from_secs(2);
@@ -41,7 +42,7 @@ impl Reading {
 /// The host's time, unless the majority disagrees with it.
 #[must_use]
 pub fn now() -> SystemTime {
-    let references = *REFERENCES.read().unwrap_or_else(PoisonError::into_inner);
+    let references = *REFERENCES.read();
     let reference = references.into_iter().flatten().find_map(Reading::now);
     let local = SystemTime::now();
     reference.filter(|it| distance(*it, local) > TOLERANCE).unwrap_or(local)
@@ -50,14 +51,14 @@ pub fn now() -> SystemTime {
 /// Records the time on which a member has found the voters to agree.
 pub fn set_majority(time: SystemTime) -> Reading {
     let reading = Reading { time, at: Instant::now() };
-    REFERENCES.write().unwrap_or_else(PoisonError::into_inner)[0] = Some(reading);
+    REFERENCES.write()[0] = Some(reading);
     reading
 }
 
 /// Records the majority's time from a member's response.
 pub fn follow(time: Option<impl TryInto<SystemTime>>, sent: Instant) {
     if let Some(reading) = time.and_then(|time| Reading::of_response(time, sent)) {
-        REFERENCES.write().unwrap_or_else(PoisonError::into_inner)[1] = Some(reading);
+        REFERENCES.write()[1] = Some(reading);
     }
 }
 

@@ -3,8 +3,9 @@
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Anyone can cause a contact, so their number and size are bounded.
 const CONTACTS_MAX: usize = 1000;
@@ -81,5 +82,5 @@ fn bounded(text: &str) -> String {
 }
 
 fn lock() -> MutexGuard<'static, VecDeque<(Instant, Contact)>> {
-    RECENT.lock().unwrap_or_else(PoisonError::into_inner)
+    RECENT.lock()
 }

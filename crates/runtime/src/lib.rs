@@ -12,6 +12,7 @@ pub mod deadline;
 pub mod disk;
 pub mod monitor;
 #[cfg(feature = "http-client")]
+pub mod private_file;
 pub mod proxy;
 pub mod server;
 mod shutdown;

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use hyper_util::client::proxy::matcher::Matcher;
+use ipnet::IpNet;
 use reqwest::{ClientBuilder, NoProxy, Url};
 
 use crate::site_files::SiteFiles;
@@ -124,12 +125,9 @@ fn joined(exceptions: &[String]) -> String {
 }
 
 fn is_exception(entry: &str) -> bool {
-    if let Some((address, prefix)) = entry.split_once('/') {
-        let bits = address.parse().map(|it: IpAddr| if it.is_ipv4() { 32 } else { 128 });
-        return bits.is_ok_and(|bits| prefix.parse().is_ok_and(|prefix: u8| prefix <= bits));
-    }
     let is_name = entry.chars().all(|it| it.is_ascii_alphanumeric() || "-._".contains(it));
-    entry == "*" || entry.parse::<IpAddr>().is_ok() || (is_name && !entry.is_empty())
+    let is_address = entry.parse::<IpAddr>().is_ok() || entry.parse::<IpNet>().is_ok();
+    entry == "*" || is_address || (is_name && !entry.is_empty())
 }
 
 #[cfg(test)]

@@ -7,10 +7,11 @@ mod repeats;
 use std::fs::File;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanProcessor};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::Level;
 use tracing_subscriber::filter::filter_fn;

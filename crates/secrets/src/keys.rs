@@ -2,12 +2,13 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use bessemer_wire::format_version::TextFormat;
+use parking_lot::Mutex;
 use ring::aead::{CHACHA20_POLY1305, LessSafeKey, UnboundKey};
 use ring::hmac;
 
@@ -96,7 +97,7 @@ impl KeyRing {
     }
 
     pub(crate) fn keys(&self) -> Arc<[Key]> {
-        let mut held = self.held();
+        let mut held = self.0.held.lock();
         if held.checked_at.elapsed() >= RELOAD_INTERVAL {
             held.reload(&self.0.path);
         }
@@ -110,14 +111,9 @@ impl KeyRing {
         if keys.iter().any(|key| key.id == name) {
             return keys;
         }
-        let mut held = self.held();
+        let mut held = self.0.held.lock();
         held.reload(&self.0.path);
         Arc::clone(&held.keys)
-    }
-
-    /// Ignores poisoning: the keys are replaced atomically.
-    fn held(&self) -> MutexGuard<'_, Held> {
-        self.0.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

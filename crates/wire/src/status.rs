@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use bessemer_domain::{Category, ErrorCode, ErrorKind, RequestError};
 use bessemer_text::mark_empty;
+use strum::VariantArray;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -46,7 +47,7 @@ fn grpc_code(category: Category) -> Code {
 }
 
 const fn category(code: Code) -> Category {
-    Category::ALL[code as usize]
+    Category::VARIANTS[code as usize]
 }
 
 /// The request field that a server has refused as invalid.
@@ -211,7 +212,8 @@ mod tests {
 
     #[test]
     fn another_service_s_status_is_passed_on_unchanged() {
-        let plain = Category::ALL.map(|it| Status::new(grpc_code(it), "from the transport"));
+        let plain =
+            Category::VARIANTS.iter().map(|&it| Status::new(grpc_code(it), "from the transport"));
         for status in one_of_each().into_iter().map(to_status).chain(plain) {
             let passed = to_status(from_status(status.clone()));
             assert_eq!((passed.code(), passed.message()), (status.code(), status.message()));
@@ -221,7 +223,7 @@ mod tests {
             };
             assert_eq!(details(&passed), details(&status));
         }
-        for category in Category::ALL {
+        for &category in Category::VARIANTS {
             assert_eq!(format!("{category:?}"), format!("{:?}", grpc_code(category)));
         }
     }

@@ -181,7 +181,7 @@ pub fn offered_to_proto(step: &OfferedStep) -> v1::OfferedStep {
 #[must_use]
 pub fn offered_from_proto(step: v1::OfferedStep) -> OfferedStep {
     let args = step.args.into_iter().filter_map(|(name, argument)| {
-        let (_, kind) = ArgumentType::ALL.iter().find(|(known, _)| *known == argument.r#type)?;
+        let kind: ArgumentType = argument.r#type.parse().ok()?;
         let argument = Argument {
             kind: *kind,
             required: argument.required,
@@ -200,6 +200,8 @@ pub fn offered_from_proto(step: v1::OfferedStep) -> OfferedStep {
 
 #[cfg(test)]
 mod tests {
+    use strum::VariantArray;
+
     use bessemer_domain::model::JsonMap;
     use proptest::prelude::*;
 
@@ -223,9 +225,9 @@ mod tests {
         #[test]
         fn offers_round_trip(
             name in ".{0,6}", description in ".{0,6}", priority: u32, repeatable: bool, required: bool,
-            kind in 0..ArgumentType::ALL.len(), argument in ".{0,6}",
+            kind in 0..ArgumentType::VARIANTS.len(), argument in ".{0,6}",
         ) {
-            let kind = ArgumentType::ALL[kind].1;
+            let kind = ArgumentType::VARIANTS[kind];
             let args = [(argument, Argument { kind, required, description: description.clone() })];
             let step =
                 OfferedStep { name, priority, description, args: args.into(), repeatable };

@@ -166,7 +166,7 @@ pub fn previewed_from_proto(policy: &v1::DiskPolicy) -> Option<PreviewedDisks> {
     let history = policy.history.clone().filter(|it| !it.previewed.is_empty())?;
     let shown = |row: v1::DiskFate| {
         message!(ShownDisk {
-            fate: Fate::ALL.into_iter().find(|it| it.as_str() == row.fate).unwrap_or_default(),
+            fate: row.fate.parse::<Fate>().unwrap_or_default(),
             disk: disk_from_proto(row.disk.unwrap_or_default()),
         })
     };

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use bessemer_runtime::private_file;
 use bessemer_wire::format_version::FormatVersion;
 use serde::{Deserialize, Serialize};
 
@@ -80,16 +81,7 @@ impl Identity {
 
     /// Replaces the file atomically.
     fn keep(&self) -> Result<(), StateError> {
-        let replace = || -> io::Result<()> {
-            let new_path = self.path.with_extension("new");
-            // The token is a secret.
-            let mut options = std::fs::OpenOptions::new();
-            options.write(true).create(true).truncate(true).mode(0o600);
-            let mut file = options.open(&new_path)?;
-            // Not synced: the state need not survive a reboot.
-            file.write_all(&serde_json::to_vec(&self.kept)?)?;
-            std::fs::rename(&new_path, &self.path)
-        };
+        let replace = || private_file::replace(&self.path, &serde_json::to_vec(&self.kept)?);
         replace().map_err(|source| StateError { action: "write", path: self.path.clone(), source })
     }
 }

@@ -1,7 +1,8 @@
 //! How much memory this process holds, as the kernel counts it.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Each heartbeat has the resident size, and one process may run thousands of simulated agents.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
@@ -9,7 +10,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// The recent resident size in bytes; 0 if unavailable.
 pub(crate) fn resident_bytes() -> u64 {
     static SAMPLE: Mutex<Option<(Instant, u64)>> = Mutex::new(None);
-    let mut sample = SAMPLE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut sample = SAMPLE.lock();
     sample.take_if(|(at, _)| at.elapsed() >= SAMPLE_INTERVAL);
     sample.get_or_insert_with(|| (Instant::now(), status_field_bytes("VmRSS:"))).1
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_access::oidc::{InvalidOidc, Provider};
@@ -16,6 +16,7 @@ use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::site_files::SiteFiles;
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl, Listener, Transport};
 use bessemer_secrets::{InvalidKeyRing, KeyRing};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinHandle, JoinSet};

@@ -1,12 +1,13 @@
 //! The conductor's metrics, documented in `docs/reference/metrics.md`.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::plan::StepStatus;
 use bessemer_domain::{Event, EventRecord, State, Subject};
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -123,18 +124,18 @@ impl Metrics {
     /// Sets the number of subjects with unpublished events.
     pub(crate) fn unpublished(&self, subjects: usize) {
         self.unpublished.set(i64::try_from(subjects).unwrap_or(i64::MAX));
-        let mut since = self.behind_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.behind_since.lock();
         *since = if subjects == 0 { None } else { since.or_else(|| Some(Instant::now())) };
     }
 
     /// Notes that the stream has taken an event, or has all of a subject's.
     pub(crate) fn publishing_advanced(&self) {
-        *self.published_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.published_at.lock() = Some(Instant::now());
     }
 
     /// The time for which there has been a backlog without progress.
     pub(crate) fn stalled_for(&self) -> Duration {
-        let published_at = *self.published_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let published_at = *self.published_at.lock();
         let behind_for = self.backlog().1.unwrap_or_default();
         published_at.map_or(behind_for, |at| at.elapsed().min(behind_for))
     }
@@ -152,7 +153,7 @@ impl Metrics {
 
     /// The number of subjects with unpublished events, and the backlog's age.
     pub(crate) fn backlog(&self) -> (u64, Option<Duration>) {
-        let since = self.behind_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = self.behind_since.lock();
         let subjects = u64::try_from(self.unpublished.get()).unwrap_or_default();
         (subjects, since.map(|since| since.elapsed()))
     }

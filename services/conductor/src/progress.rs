@@ -2,11 +2,12 @@
 //! the process ends.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::{NodeProgress, Progress};
+use parking_lot::Mutex;
 
 /// The newest progress of each node that has any.
 #[derive(Debug, Clone, Default)]
@@ -62,20 +63,20 @@ impl ProgressBoard {
     /// Updates the progress of a node's step.
     pub(crate) fn note(&self, node: NodeId, progress: Progress) {
         let progress = Progress { at: Some(bessemer_runtime::clock::now().into()), ..progress };
-        self.lock().running.insert(node, progress);
+        self.boards.lock().running.insert(node, progress);
         self.note_retry(node, None);
     }
 
     /// Shows or removes the error that a node's step retries.
     pub(crate) fn note_retry(&self, node: NodeId, error: Option<String>) {
-        let retries = &mut self.lock().retries;
+        let retries = &mut self.boards.lock().retries;
         retries.remove(&node);
         retries.extend(error.map(|error| (node, error)));
     }
 
     /// Shows or removes what was seen of a node's boot.
     pub(crate) fn note_boot(&self, node: NodeId, summary: Option<String>) {
-        let boots = &mut self.lock().boots;
+        let boots = &mut self.boards.lock().boots;
         boots.remove(&node);
         boots.extend(summary.map(|summary| (node, summary)));
     }
@@ -88,22 +89,26 @@ impl ProgressBoard {
 
     /// The bytes that a node's step has processed and received, if it reports progress.
     pub(crate) fn bytes(&self, node: NodeId) -> Option<(u64, u64)> {
-        self.lock().running.get(&node).map(|progress| (progress.done_bytes, progress.wire_bytes))
+        self.boards
+            .lock()
+            .running
+            .get(&node)
+            .map(|progress| (progress.done_bytes, progress.wire_bytes))
     }
 
     /// Forgets a node whose step is over.
     pub(crate) fn clear(&self, node: NodeId) {
-        self.lock().running.remove(&node);
+        self.boards.lock().running.remove(&node);
     }
 
     /// Replaces the positions of queued nodes.
     pub(crate) fn note_waiting(&self, waiting: HashMap<NodeId, Progress>) {
-        self.lock().waiting = waiting;
+        self.boards.lock().waiting = waiting;
     }
 
     /// The progress of running steps.
     pub(crate) fn running(&self) -> Vec<NodeProgress> {
-        let boards = self.lock();
+        let boards = self.boards.lock();
         let mut running = boards.running.clone();
         for (node, error) in &boards.retries {
             running.entry(*node).or_default().retried_error.clone_from(error);
@@ -116,11 +121,7 @@ impl ProgressBoard {
 
     /// The positions of waiting nodes.
     pub(crate) fn waiting(&self) -> Vec<NodeProgress> {
-        entries(&self.lock().waiting)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Boards> {
-        self.boards.lock().unwrap_or_else(PoisonError::into_inner)
+        entries(&self.boards.lock().waiting)
     }
 }
 

@@ -4,12 +4,12 @@ use std::borrow::Borrow;
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
 use bessemer_image::boot::{self, Boot};
 use bessemer_image::pack::{ChunkDecoder, ChunkIndex, Manifest};
 use bessemer_image::{ReadAt, SourceFile};
 use bessemer_proto::v1;
+use parking_lot::Mutex;
 
 /// Examines an image. A pack that cannot be read gives `None`; serving it will find the damage and heal it.
 pub(crate) fn examine(manifest: &Manifest, pack: &Path) -> Option<Boot> {
@@ -70,7 +70,7 @@ impl<M: Borrow<Manifest> + Sync, P: ReadAt> ReadAt for RawImage<M, P> {
     }
 
     fn read_exact_at(&self, mut offset_bytes: u64, mut into: &mut [u8]) -> io::Result<()> {
-        let mut reading = self.reading.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reading = self.reading.lock();
         let Reading { decoder, last } = &mut *reading;
         while !into.is_empty() {
             let index = ChunkIndex::at(offset_bytes);

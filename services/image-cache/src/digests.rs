@@ -6,11 +6,12 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_image::digest::{Algorithm, Digest};
 use bessemer_image::pack::{CHUNK_BYTES, Chunk, ChunkDecoder, ManifestDigest};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use crate::cache::Shared;
@@ -36,7 +37,7 @@ pub(crate) struct Digests(Mutex<HashMap<Subject, Progress>>);
 
 impl Digests {
     fn lock(&self) -> MutexGuard<'_, HashMap<Subject, Progress>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,21 +1,13 @@
 //! Crash-safe, atomic file updates.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 /// Durably renames `from` to `to`. The content must already be synced.
 pub(crate) fn publish(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_parent(to)
-}
-
-/// Replaces `path` by a file of these bytes, through `temporary` beside it.
-pub(crate) fn replace(path: &Path, temporary: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::create(temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    publish(temporary, path)
 }
 
 /// Removes a file that may be gone already.

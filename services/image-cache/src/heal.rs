@@ -10,12 +10,13 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_image::digest::Digest;
 use bessemer_image::pack::ManifestDigest;
 use bessemer_image::permit::masked;
+use parking_lot::Mutex;
 use tonic::Code;
 use url::Url;
 
@@ -59,13 +60,9 @@ enum Healing {
 pub(crate) struct Healer(Mutex<HashMap<ManifestDigest, Healing>>);
 
 impl Healer {
-    fn lock(&self) -> MutexGuard<'_, HashMap<ManifestDigest, Healing>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Why an image was given up, if it was.
     pub(crate) fn given_up(&self, id: ManifestDigest) -> Option<GivenUp> {
-        match self.lock().get(&id) {
+        match self.0.lock().get(&id) {
             Some(Healing::GivenUp(given_up)) => Some(given_up.clone()),
             Some(Healing::InProgress | Healing::Failed { .. }) | None => None,
         }
@@ -73,11 +70,11 @@ impl Healer {
 
     /// Marks a repair as in progress and returns the previous state.
     fn begin(&self, id: ManifestDigest) -> Option<Healing> {
-        self.lock().insert(id, Healing::InProgress)
+        self.0.lock().insert(id, Healing::InProgress)
     }
 
     fn end(&self, id: ManifestDigest, failure: Option<Healing>) {
-        let mut healings = self.lock();
+        let mut healings = self.0.lock();
         healings.remove(&id);
         if let Some(failure) = failure {
             if healings.len() >= FAILURES_KEPT {

@@ -65,8 +65,11 @@ impl Layout {
 
     fn drop_downloads(&self, is_useless: impl Fn(&Path) -> bool) -> io::Result<()> {
         for file in fs::read_dir(self.downloads_dir())? {
-            let part = file?.path().with_extension("part");
+            let file = file?.path();
+            let part = file.with_extension("part");
             if is_useless(&part) {
+                // It may be neither of the two, but an ETag that a crash has left unfinished.
+                durable::remove(&file)?;
                 durable::remove(&part.with_extension("etag"))?;
                 durable::remove(&part)?;
             }

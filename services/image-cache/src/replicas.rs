@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_image::permit::masked;
@@ -19,6 +19,7 @@ use bessemer_runtime::tls::Transport;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -89,7 +90,7 @@ impl Replicas {
     /// Replaces the peers and the number of copies.
     pub(crate) fn configure(&self, urls: &[String], copies: usize) -> io::Result<()> {
         self.copies.store(copies, Ordering::Relaxed);
-        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.lock();
         if peers.iter().map(|peer| &peer.url).eq(urls) {
             return Ok(());
         }
@@ -109,7 +110,7 @@ impl Replicas {
     }
 
     fn peers(&self) -> Vec<Peer> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.peers.lock().clone()
     }
 
     /// The number of caches that are to have each image.
@@ -215,7 +216,7 @@ impl Replicas {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Holders>> {
-        self.holders.lock().unwrap_or_else(PoisonError::into_inner)
+        self.holders.lock()
     }
 }
 

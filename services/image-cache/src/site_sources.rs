@@ -2,10 +2,12 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bessemer_proto::v1::SourceSettings;
+use bessemer_runtime::private_file;
 use bessemer_runtime::site_files::{self, SiteFiles};
+use parking_lot::Mutex;
 use prost::Message;
 
 use crate::config::Config;
@@ -35,13 +37,9 @@ impl SiteSources {
         sources
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Inputs, Arc<Origins>)> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A preparation keeps the client with which it has started.
     pub(crate) fn origins(&self) -> Arc<Origins> {
-        Arc::clone(&self.lock().1)
+        Arc::clone(&self.current.lock().1)
     }
 
     pub(crate) fn apply(&self, config: &Config, mut settings: SourceSettings) -> io::Result<()> {
@@ -57,7 +55,7 @@ impl SiteSources {
         let secret_file = key_id.as_ref().and_then(|_| Some(files.read(site_files::S3_SECRET)?.0));
         let proxy = http.proxy.clone().filter(|_| !settings.proxy.is_empty());
         let inputs = (settings.clone(), proxy, secret_file.clone());
-        if self.lock().0 == inputs {
+        if self.current.lock().0 == inputs {
             return Ok(());
         }
         let s3 = match settings.s3_endpoint.as_str() {
@@ -77,9 +75,8 @@ impl SiteSources {
         };
         let origins =
             Origins::new(&http, s3.as_ref(), None)?.with_glance(&http, config.glance.as_ref())?;
-        *self.lock() = (inputs, Arc::new(origins));
-        let file = config.data_dir.join(FILE);
-        durable::replace(&file, &file.with_extension("new"), &settings.encode_to_vec())
+        *self.current.lock() = (inputs, Arc::new(origins));
+        private_file::replace(&config.data_dir.join(FILE), &settings.encode_to_vec())
     }
 }
 

@@ -8,10 +8,10 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_runtime::disk::Space;
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use crate::cache::Shared;
@@ -58,7 +58,7 @@ pub(crate) fn id_of(source: &str) -> Option<Uuid> {
 
 impl Uploads {
     fn lock(&self) -> MutexGuard<'_, Active> {
-        let mut active = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut active = self.0.lock();
         active.retain(|_, reservation| reservation.used_at.elapsed() < IDLE_TIMEOUT);
         active
     }

@@ -16,12 +16,12 @@ class Entry:
 
     @property
     def env(self) -> str | None:
-        match = re.search(r"\[env: (\w+)", self.text)
+        match = re.search(r"\[env:\s+(\w+)", self.text)
         return match[1] if match else None
 
     @property
     def values(self) -> list[str]:
-        if match := re.search(r"\[possible values: ([^\]]+)\]", self.text):
+        if match := re.search(r"\[possible\s+values:\s+([^\]]+)\]", self.text):
             return re.split(r",\s+", match[1])
         return re.findall(r"^\s+- ([\w-]+)", self.text.partition("Possible values:")[2], re.MULTILINE)
 

@@ -7,12 +7,13 @@ use std::future::poll_fn;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use fastrand::Rng;
 use futures::future::{Either, select};
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 type Task = Pin<Box<dyn Future<Output = ()>>>;
@@ -72,7 +73,7 @@ struct TaskWaker {
 
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
-        let mut ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ready = self.ready.lock();
         if !ready.contains(&self.task) {
             ready.push(self.task);
         }
@@ -158,7 +159,7 @@ impl Executor {
     }
 
     fn next_ready(&self) -> Option<u64> {
-        let mut ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ready = self.ready.lock();
         let count = ready.len();
         (count > 0).then(|| ready.swap_remove(self.random.borrow_mut().usize(..count)))
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::num::NonZero;
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
@@ -13,6 +12,7 @@ use bessemer_simulation::search::{Coverage, Sequence};
 use bessemer_simulation::tenures::{Kind, Rules, Search};
 use bessemer_simulation::{run, run_comparing_copies, transcript};
 use clap::{Parser, Subcommand, ValueEnum};
+use parking_lot::Mutex;
 
 /// Runs the core in a model of the cluster, in virtual time, once for each seed.
 #[derive(Debug, Parser)]
@@ -100,7 +100,7 @@ fn main() -> ExitCode {
                 let mut coverage = Coverage::default();
                 let checked = sequence(seed, *tenants, arguments.copies).check(&mut coverage);
                 commands.fetch_add(coverage.commands(), Ordering::Relaxed);
-                total.lock().expect("nothing panics while it holds the lock").add(&coverage);
+                total.lock().add(&coverage);
                 checked
             });
             println!("{}", total.into_inner().expect("nothing panics while it holds the lock"));

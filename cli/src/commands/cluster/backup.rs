@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
@@ -20,7 +21,7 @@ use tonic::Streaming;
 use super::backup_series::Series;
 use crate::commands::event::chain::instant;
 use crate::failure::Failure;
-use crate::output::{AtomicFile, fields, print, quantity};
+use crate::output::{fields, file, print, quantity};
 use crate::session::Session;
 
 /// `bessemer cluster backup`.
@@ -92,37 +93,38 @@ impl Backup {
         show(session, &file, &header, size_bytes)
     }
 
-    /// Writes a backup to a temporary file, verifies it, and renames it to `file`.
+    /// Writes a backup to a temporary file, verifies it, and puts it at `path`.
     async fn save(
         &self,
         client: &Client,
-        file: &Path,
+        path: &Path,
         series: Option<&Series>,
     ) -> Result<Header, Failure> {
-        let unfinished = AtomicFile::beside(file)?;
-        let checking = loop {
-            let out = unfinished.create()?;
+        let not_written = file::not_written(path);
+        let (out, checking) = loop {
+            let out = file::create(path)?;
             let slices = client.backup(BackupRequest {}).await?;
             let (has_grown, grown) = sync_channel(1);
-            let path = unfinished.path().to_owned();
-            let file = File::open(&path).map_err(|error| unfinished.broken(&error))?;
-            let checking =
-                spawn_blocking(move || backup::verify_from(&path, Growing { file, grown }));
+            let growing =
+                Growing { file: out.try_clone().map_err(&not_written)?, offset: 0, grown };
+            let name = path.to_owned();
+            let checking = spawn_blocking(move || backup::verify_from(&name, growing));
             let Err(error) = receive(slices, &out, self.compress, has_grown).await? else {
-                break checking;
+                break (out, checking);
             };
             // The file's space is free only once the check has closed it.
             checking.await.ok();
+            drop(out);
             let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
             if !is_full || !series.map_or(Ok(false), Series::make_room)? {
-                return Err(unfinished.broken(&error));
+                return Err(not_written(error));
             }
         };
         let header = checking
             .await
             .map_err(|error| Failure::failed(error.to_string()))?
             .map_err(|damaged| Failure::failed(format!("the backup is damaged: {damaged}")))?;
-        unfinished.finish()?;
+        out.commit().map_err(not_written)?;
         Ok(header)
     }
 }
@@ -130,18 +132,22 @@ impl Backup {
 /// Reads a file while it is written. It ends once the sender of `grown` is dropped.
 struct Growing {
     file: File,
+    /// The writer shares the position of `file`.
+    offset: u64,
     grown: Receiver<()>,
 }
 
 impl Read for Growing {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            match self.file.read(buffer)? {
+        let count = loop {
+            match self.file.read_at(buffer, self.offset)? {
                 0 if self.grown.recv().is_ok() => {}
-                0 => return self.file.read(buffer),
-                count => return Ok(count),
+                0 => break self.file.read_at(buffer, self.offset)?,
+                count => break count,
             }
-        }
+        };
+        self.offset += count as u64;
+        Ok(count)
     }
 }
 

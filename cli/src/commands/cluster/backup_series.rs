@@ -31,7 +31,7 @@ impl Series {
             let age = fs::metadata(path).and_then(|it| it.modified()).map(|it| it.elapsed());
             matches!(age, Ok(Ok(age)) if age > ABANDONED_AFTER)
         };
-        let unfinished = series.files(&format!("{SUFFIX}.tmp"))?;
+        let unfinished = series.files(is_unfinished)?;
         unfinished.iter().filter(is_abandoned).try_for_each(|it| remove(it))?;
         Ok(series)
     }
@@ -42,30 +42,39 @@ impl Series {
 
     /// Removes the oldest backup, unless it is the only one. Returns whether it has.
     pub(super) fn make_room(&self) -> Result<bool, Failure> {
-        let [oldest, _, ..] = &self.files(SUFFIX)?[..] else { return Ok(false) };
+        let [oldest, _, ..] = &self.files(is_backup)?[..] else { return Ok(false) };
         eprintln!("warning: the disk is full, so {} is deleted early", oldest.display());
         remove(oldest).map(|()| true)
     }
 
     /// Removes the oldest backups. The `new` one stays, even if the clock was set back.
     pub(super) fn prune(&self, new: &Path) -> Result<(), Failure> {
-        let mut earlier = self.files(SUFFIX)?;
+        let mut earlier = self.files(is_backup)?;
         earlier.retain(|it| it != new);
         let surplus = (earlier.len() + 1).saturating_sub(self.keep);
         earlier[..surplus].iter().try_for_each(|it| remove(it))
     }
 
     /// The oldest first.
-    fn files(&self, suffix: &str) -> Result<Vec<PathBuf>, Failure> {
+    fn files(&self, is_own: fn(&str) -> bool) -> Result<Vec<PathBuf>, Failure> {
         let entries = fs::read_dir(&self.directory).map_err(|error| {
             Failure::failed(format!("cannot list {}: {error}", self.directory.display()))
         })?;
-        let is_own = |name: &str| name.starts_with(PREFIX) && name.ends_with(suffix);
         let own = entries.flatten().filter(|it| it.file_name().to_str().is_some_and(is_own));
         let mut paths: Vec<_> = own.map(|it| it.path()).collect();
         paths.sort();
         Ok(paths)
     }
+}
+
+fn is_backup(name: &str) -> bool {
+    name.starts_with(PREFIX) && name.ends_with(SUFFIX)
+}
+
+/// On file systems such as NFS, an unfinished file has the name `.NAME.RANDOM`.
+fn is_unfinished(name: &str) -> bool {
+    let stem = name.strip_prefix('.').and_then(|name| name.rsplit_once('.'));
+    stem.is_some_and(|(name, _)| is_backup(name))
 }
 
 fn remove(path: &Path) -> Result<(), Failure> {
@@ -95,8 +104,8 @@ mod tests {
     fn pruning_keeps_the_new_backup_and_other_files() {
         let files =
             ["own.backup", "scheduled-1.backup", "scheduled-2.backup", "scheduled-3.backup"];
-        let directory = directory(&[&files[..], &["scheduled-4.backup.tmp"]].concat());
-        let killed = fs::File::open(directory.path().join("scheduled-4.backup.tmp")).unwrap();
+        let directory = directory(&[&files[..], &[".scheduled-4.backup.aB3xYz"]].concat());
+        let killed = fs::File::open(directory.path().join(".scheduled-4.backup.aB3xYz")).unwrap();
         killed.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
         let series = Series::new(directory.path(), 2).unwrap();
         series.prune(&directory.path().join(files[1])).unwrap();

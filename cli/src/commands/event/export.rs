@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::chain::Chain;
 use super::{archive, history};
 use crate::failure::Failure;
-use crate::output::{AtomicFile, print};
+use crate::output::{file, print};
 use crate::progress::Screen;
 use crate::session::Session;
 
@@ -49,12 +49,10 @@ impl Export {
     }
 
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let unfinished = AtomicFile::beside(&self.file)?;
-        let mut out = unfinished.create()?;
-        let chain = export_history(&session.client, &mut out).await?;
-        out.sync_all().map_err(|error| unfinished.broken(&error))?;
+        let mut out = file::create(&self.file)?;
+        let chain = export_history(&session.client, out.as_file_mut()).await?;
         self.check_replaces(&chain)?;
-        unfinished.finish()?;
+        out.commit().map_err(file::not_written(&self.file))?;
         if session.format.is_data() {
             return session.format.data(&Exported {
                 file: self.file,

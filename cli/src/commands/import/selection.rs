@@ -7,6 +7,7 @@ use std::error::Error;
 use bessemer_domain::node::HardwareType;
 use bessemer_domain::selector::{Field, Selector};
 use serde_json::{Map, Value};
+use strum::VariantArray;
 
 use super::takeover::unmarked;
 use crate::commands::node::range::NodeRange;
@@ -51,7 +52,8 @@ impl Selection {
 /// A key that Ironic lacks would be missing on every node, so its negation would select them all.
 fn selector(text: &str) -> Result<Selector, Box<dyn Error + Send + Sync>> {
     let selector: Selector = text.parse()?;
-    match Field::ALL.iter().find(|it| selector.mentions(**it) && key_in_ironic(**it).is_none()) {
+    match Field::VARIANTS.iter().find(|it| selector.mentions(**it) && key_in_ironic(**it).is_none())
+    {
         Some(field) => Err(UnknownInIronic { field: *field }.into()),
         None => Ok(selector),
     }

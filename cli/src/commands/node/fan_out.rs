@@ -2,12 +2,12 @@
 //! node.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_client::Goal;
 use bessemer_proto::v1::Node;
 use futures::{StreamExt, stream};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::columns::NODES;
@@ -297,7 +297,7 @@ impl Board {
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut BoardState) -> T) -> T {
-        change(&mut self.inner.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.inner.lock())
     }
 
     fn show(&self, name: &str, node: &Node) {

@@ -5,6 +5,7 @@ use bessemer_domain::node::{HardwareType, implementations};
 use bessemer_proto::v1::NodeSpec;
 use prost::{Message, Name};
 use serde_json::{Map, Value, json};
+use strum::VariantArray;
 
 use crate::output::{MessageError, from_json};
 
@@ -65,7 +66,7 @@ pub(crate) fn message<M: Message + Name + Default>(
 pub(crate) fn spec(node: &Value, lost: &mut Vec<String>) -> Result<NodeSpec, RecordError> {
     let driver = node["driver"].as_str().unwrap_or_default();
     let Some(driver) = HardwareType::named_in_ironic(driver).map(HardwareType::as_str) else {
-        let names: Vec<_> = HardwareType::ALL.iter().map(|it| it.as_str()).collect();
+        let names: Vec<_> = HardwareType::VARIANTS.iter().map(|it| it.as_str()).collect();
         return Err(RecordError::Driver { driver: driver.to_string(), known: names.join(", ") });
     };
     let checked = |fields: &[&str]| {

@@ -1,15 +1,16 @@
 //! The demo's default image: a small, reproducible partitioned disk, built without external tools.
 
-mod fat;
 mod qcow2;
 
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use fat::FatFile;
 use gpt::disk::LogicalBlockSize;
 use gpt::{GptConfig, mbr, partition_types};
+use hadris_fat::FatOptions;
+use hadris_fs::{Content, Node, Tree};
 use uuid::Uuid;
 
 /// Size of the disk that the image describes.
@@ -20,6 +21,9 @@ const RANDOM_BYTES: usize = 40 * 1024 * 1024;
 
 /// Compressible data.
 const TEXT_BYTES: usize = 12 * 1024 * 1024;
+
+/// The tables and the files end before this offset of the volume, and the rest stays a hole.
+const USED_BYTES_MAX: usize = RANDOM_BYTES + TEXT_BYTES + 8 * 1024 * 1024;
 
 /// Blocks of 512 bytes, as on the simulated machines' disks.
 const BLOCK_BYTES: u64 = 512;
@@ -50,14 +54,17 @@ pub(crate) fn make(directory: &Path) -> io::Result<Sample> {
     let disk = File::options().read(true).write(true).create_new(true).open(&sample.raw)?;
     disk.set_len(DISK_BYTES)?;
     let (offset_bytes, size_bytes) = partition(disk.try_clone()?)?;
-    let text = text();
-    let random = random();
-    let files = [
-        FatFile { name: *b"README  TXT", content: README.as_bytes() },
-        FatFile { name: *b"NUMBERS TXT", content: &text },
-        FatFile { name: *b"NOISE   BIN", content: &random },
-    ];
-    fat::format(&disk, offset_bytes, size_bytes, &files)?;
+    let mut tree = Tree::new();
+    for (name, bytes) in
+        [("README.TXT", README.into()), ("NUMBERS.TXT", text()), ("NOISE.BIN", random())]
+    {
+        tree.insert(name, Node::file(Content::bytes(bytes))).map_err(io::Error::other)?;
+    }
+    // The default time stamps are constant, which keeps the image reproducible.
+    let mut volume = vec![0; size_bytes as usize];
+    let options = FatOptions::new().with_partition_offset(offset_bytes);
+    hadris_fat::sync::write(&mut volume, &tree, &options).map_err(io::Error::other)?;
+    disk.write_all_at(&volume[..USED_BYTES_MAX], offset_bytes)?;
     qcow2::write(&disk, DISK_BYTES, &sample.qcow2)?;
     Ok(sample)
 }
@@ -168,6 +175,11 @@ mod tests {
         std::fs::write(&volume, &content[1024 * 1024..content.len() - 1024 * 1024]).unwrap();
         let said = run("fsck.fat", &["-n".as_ref(), "-v".as_ref(), volume.as_os_str()]);
         assert!(said.contains("3 files"), "{said}");
+        let copy = home.path().join("copy");
+        for (name, content) in [("::NUMBERS.TXT", text()), ("::NOISE.BIN", random())] {
+            run("mcopy", &["-noi".as_ref(), volume.as_os_str(), name.as_ref(), copy.as_os_str()]);
+            assert!(std::fs::read(&copy).unwrap() == content, "{name}");
+        }
     }
 
     #[test]

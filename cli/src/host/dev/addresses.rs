@@ -127,12 +127,8 @@ fn read(path: &Path) -> io::Result<Option<Vec<SocketAddr>>> {
 
 /// Writes atomically, because a partial file would lose the cluster's addresses.
 fn write(path: &Path, addresses: &[SocketAddr]) -> io::Result<()> {
-    let next = path.with_extension("next");
-    std::fs::write(
-        &next,
-        serde_json::to_vec(&Versioned::new(Stored { addresses: addresses.to_vec() }))?,
-    )?;
-    std::fs::rename(next, path)
+    let stored = Versioned::new(Stored { addresses: addresses.to_vec() });
+    bessemer_runtime::private_file::replace(path, &serde_json::to_vec(&stored)?)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::Serialize;
+use strum::IntoStaticStr;
 
 use super::disk_summary::DiskSummary;
 use crate::failure::Failure;
@@ -12,8 +13,9 @@ use crate::output::{Table, fields, quantity};
 /// The version of `report.json` and of the archive's layout.
 const FORMAT: u32 = 1;
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub(super) enum Level {
     #[default]
     Read,
@@ -23,13 +25,9 @@ pub(super) enum Level {
 }
 
 impl Level {
+    #[deprecated = "STRUM"]
     pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Boot => "boot",
-            Self::Deploy => "deploy",
-            Self::Erase => "erase",
-        }
+        self.into_str()
     }
 }
 

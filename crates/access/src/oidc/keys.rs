@@ -1,11 +1,12 @@
 //! A cache of the provider's signing keys, refreshed when a token names an unknown key.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_runtime::deadline;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
+use parking_lot::RwLock;
 use tokio::sync::Mutex;
 
 use super::issuer::Issuer;
@@ -84,7 +85,7 @@ impl Keys {
     }
 
     fn known(&self) -> Option<Known> {
-        let known = self.0.known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.known.read();
         known.clone().filter(|known| known.since.elapsed() < TOO_OLD)
     }
 
@@ -101,7 +102,7 @@ impl Keys {
                 let keys: Arc<[_]> = set.keys.iter().filter_map(Key::new).collect();
                 tracing::debug!(issuer, count = keys.len(), "the identity provider's keys");
                 let known = Known { keys, since: Instant::now() };
-                *self.0.known.write().unwrap_or_else(PoisonError::into_inner) = Some(known);
+                *self.0.known.write() = Some(known);
             }
             Err(reason) => tracing::warn!(
                 issuer,

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strum::{EnumString, IntoStaticStr, VariantArray};
 
 use crate::model::{Problem, Reason};
 use crate::plan::RequestedStep;
@@ -45,8 +46,20 @@ pub struct Argument {
 }
 
 /// The type of an argument: a JSON type, or an integer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    EnumString,
+    IntoStaticStr,
+    VariantArray,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum ArgumentType {
     /// A string.
     String,
@@ -65,21 +78,9 @@ pub enum ArgumentType {
 }
 
 impl ArgumentType {
-    /// All types, with their names.
-    pub const ALL: &'static [(&'static str, Self)] = &[
-        ("string", Self::String),
-        ("integer", Self::Integer),
-        ("number", Self::Number),
-        ("boolean", Self::Boolean),
-        ("object", Self::Object),
-        ("array", Self::Array),
-        ("any", Self::Any),
-    ];
-
-    /// The type's name.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        Self::ALL.iter().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
+    #[deprecated = "STRUM"]
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
 
     fn takes(self, value: &Value) -> bool {

@@ -1,8 +1,9 @@
 //! The range from which the members of a group get their addresses.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr};
 
+use ipnet::{IpAddrRange, IpNet, Ipv4AddrRange, Ipv6AddrRange};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -25,13 +26,6 @@ pub struct AddressRange {
     /// The physical network of the port that gets the address; empty for any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub physical_network: String,
-}
-
-fn number(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(address) => address.to_bits().into(),
-        IpAddr::V6(address) => address.to_bits(),
-    }
 }
 
 impl AddressRange {
@@ -69,52 +63,44 @@ impl AddressRange {
                 .collect::<Result<_, _>>()?,
             physical_network,
         };
-        if !checked.is_in_subnet(last) || last < first {
+        if !checked.subnet().contains(&last) || last < first {
             return Err(refuse("must run upwards, within one subnet of that prefix"));
         }
         match checked.gateway {
             Some(IpAddr::V6(router)) if first.is_ipv6() && router.is_unicast_link_local() => {
                 Ok(checked)
             }
-            Some(router) if !checked.is_in_subnet(router) => {
+            Some(router) if !checked.subnet().contains(&router) => {
                 Err(Invalid::new("gateway", gateway, format!("is not in the subnet of {checked}")))
             }
             Some(_) | None => Ok(checked),
         }
     }
 
-    /// The bits of an address that are not in the prefix.
-    fn host_bits(&self) -> u128 {
-        let all = if self.first.is_ipv4() { u32::MAX.into() } else { u128::MAX };
-        all.checked_shr(self.prefix.into()).unwrap_or_default()
-    }
-
-    fn is_in_subnet(&self, address: IpAddr) -> bool {
-        address.is_ipv4() == self.first.is_ipv4()
-            && (number(address) ^ number(self.first)) & !self.host_bits() == 0
-    }
-
-    /// The address of this family that has these bits.
-    fn address(&self, bits: u128) -> IpAddr {
-        match self.first {
-            IpAddr::V4(_) => Ipv4Addr::from_bits(bits as u32).into(),
-            IpAddr::V6(_) => Ipv6Addr::from_bits(bits).into(),
-        }
+    fn subnet(&self) -> IpNet {
+        IpNet::new(self.first, self.prefix).unwrap_or_else(|_| self.first.into())
     }
 
     /// The addresses that a member can have, from the lowest. Those of the subnet itself, its
     /// broadcast, its gateway and its DNS servers are left out.
     pub(crate) fn usable(&self) -> impl Iterator<Item = IpAddr> {
-        let hosts = self.host_bits();
-        let is_host = move |bits: &u128| hosts <= 1 || ![0, hosts].contains(&(bits & hosts));
-        let all = (number(self.first)..=number(self.last)).filter(is_host);
-        all.map(|bits| self.address(bits))
+        let all: Option<IpAddrRange> = match (self.first, self.last) {
+            (IpAddr::V4(first), IpAddr::V4(last)) => Some(Ipv4AddrRange::new(first, last).into()),
+            (IpAddr::V6(first), IpAddr::V6(last)) => Some(Ipv6AddrRange::new(first, last).into()),
+            _ => None,
+        };
+        let subnet = self.subnet();
+        let is_point_to_point = subnet.max_prefix_len() - subnet.prefix_len() <= 1;
+        let ends = [subnet.network(), subnet.broadcast()];
+        all.into_iter()
+            .flatten()
+            .filter(move |address| is_point_to_point || !ends.contains(address))
             .filter(|address| self.gateway != Some(*address) && !self.dns_servers.contains(address))
     }
 
     /// `network_data.json` with this address on the last of `links`.
     pub(crate) fn network_data(&self, address: IpAddr, links: &[Value]) -> Value {
-        let any = self.address(0);
+        let any = IpNet::new_assert(self.first, 0).network();
         let route = |gateway| json!({"network": any, "netmask": any, "gateway": gateway});
         let server = |address| json!({"type": "dns", "address": address});
         let services = Vec::from_iter(self.dns_servers.iter().map(server));
@@ -125,7 +111,7 @@ impl AddressRange {
                 "type": if address.is_ipv4() { "ipv4" } else { "ipv6" },
                 "link": links.last().map(|link| &link["id"]),
                 "ip_address": address,
-                "netmask": self.address(!self.host_bits()),
+                "netmask": self.subnet().netmask(),
                 "routes": Vec::from_iter(self.gateway.map(route)),
                 "services": services,
             }],
@@ -144,7 +130,7 @@ fn parse(range: &str) -> Option<(IpAddr, IpAddr, u8)> {
         }
         _ => last.trim().parse().ok()?,
     };
-    (1..=if first.is_ipv4() { 32 } else { 128 }).contains(&prefix).then_some((first, last, prefix))
+    (prefix > 0 && IpNet::new(first, prefix).is_ok()).then_some((first, last, prefix))
 }
 
 impl fmt::Display for AddressRange {

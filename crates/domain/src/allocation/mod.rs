@@ -18,6 +18,7 @@ mod shortage;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 pub use self::addresses::AddressRange;
 pub use self::group::{Expiry, GROUP_SIZE_MAX, GroupRequest, Member, Membership, Placement};
@@ -86,9 +87,10 @@ pub struct Allocation {
 }
 
 /// The result of an allocation. It is decided together with the request, so it is never pending.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "state", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum AllocationOutcome {
     /// This node is allocated.
     Active(NodeId),
@@ -97,13 +99,9 @@ pub enum AllocationOutcome {
 }
 
 impl AllocationOutcome {
-    /// Ironic's name of the state.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(&self) -> &'static str {
-        match self {
-            Self::Active(_) => "active",
-            Self::Error(_) => "error",
-        }
+        self.into_str()
     }
 
     /// The allocated node, if any.

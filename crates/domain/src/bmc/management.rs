@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 use crate::boot::BootMode;
 use crate::model::{Invalid, Timestamp, choice};
@@ -16,9 +17,12 @@ pub(crate) const MANAGEMENT_LIMIT: Duration = Duration::from_secs(300);
 
 /// The state of the light that identifies a machine in its rack. The names are Ironic's, and are
 /// stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum IndicatorState {
     /// Lit.
     On,
@@ -29,17 +33,9 @@ pub enum IndicatorState {
 }
 
 impl IndicatorState {
-    /// All states.
-    pub const ALL: &'static [Self] = &[Self::On, Self::Off, Self::Blinking];
-
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::On => "on",
-            Self::Off => "off",
-            Self::Blinking => "blinking",
-        }
+        self.into_str()
     }
 }
 
@@ -47,7 +43,7 @@ impl FromStr for IndicatorState {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        choice::named("state", text, Self::ALL, Self::as_str)
+        choice::named("state", text)
     }
 }
 

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 use crate::model::{Invalid, Timestamp, choice};
 
@@ -98,9 +99,12 @@ impl fmt::Display for PowerTarget {
 }
 
 /// The boot device for the next power-on only.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum BootOnce {
     /// The network.
     Network,
@@ -111,17 +115,9 @@ pub enum BootOnce {
 }
 
 impl BootOnce {
-    /// All boot devices.
-    pub const ALL: &'static [Self] = &[Self::Network, Self::Disk, Self::Setup];
-
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Network => "network",
-            Self::Disk => "disk",
-            Self::Setup => "setup",
-        }
+        self.into_str()
     }
 }
 
@@ -129,7 +125,7 @@ impl FromStr for BootOnce {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        choice::named("boot_device", text, Self::ALL, Self::as_str)
+        choice::named("boot_device", text)
     }
 }
 

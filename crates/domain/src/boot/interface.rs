@@ -1,18 +1,21 @@
 //! Boot interfaces: how a machine loads the deploy ramdisk.
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use strum::{Display, IntoStaticStr, VariantArray};
 
 use crate::model::json::{parse_bool, text_of};
 use crate::model::{Invalid, choice};
 use crate::node::{HardwareType, NodeSpec};
 
 /// How a machine boots from something other than its disk. The names are Ironic's, and are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Display, IntoStaticStr, VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum BootInterface {
     /// For simulated machines: the simulation determines how they boot.
     Fake,
@@ -46,17 +49,9 @@ impl NodeSpec {
 }
 
 impl BootInterface {
-    const ALL: &'static [Self] = &[Self::Fake, Self::RedfishVirtualMedia, Self::Ipxe, Self::Http];
-
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Fake => "fake",
-            Self::RedfishVirtualMedia => "redfish-virtual-media",
-            Self::Ipxe => "ipxe",
-            Self::Http => "http",
-        }
+        self.into_str()
     }
 
     /// Whether it boots from a virtual CD drive.
@@ -96,7 +91,7 @@ impl BootInterface {
         }
         let reason = format!(
             "is not supported by hardware type `{driver}`; available: {}",
-            choice::names(supported, Self::as_str)
+            choice::names(supported)
         );
         Err(Invalid::new("boot_interface", self.as_str(), reason))
     }
@@ -115,16 +110,10 @@ impl BootInterface {
     }
 }
 
-impl fmt::Display for BootInterface {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
 impl FromStr for BootInterface {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        choice::named("boot_interface", text, Self::ALL, Self::as_str)
+        choice::named("boot_interface", text)
     }
 }

@@ -13,11 +13,11 @@ mod rules;
 pub(crate) mod static_network;
 pub mod url_secrets;
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strum::{Display, IntoStaticStr, VariantArray};
 
 use crate::inspection::Disk;
 use crate::model::json::{JsonMap, parse_bool, text_of};
@@ -32,9 +32,12 @@ pub use self::static_network::{StaticNetwork, drive_network_problem};
 pub const SKIP_BOOT_CHECK: &str = "skip_boot_check";
 
 /// How firmware starts an operating system. The names are Ironic's, and are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Display, IntoStaticStr, VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum BootMode {
     /// Legacy BIOS: the code in the disk's first sector.
     Bios,
@@ -43,19 +46,9 @@ pub enum BootMode {
 }
 
 impl BootMode {
-    /// The mode's name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Bios => "bios",
-            Self::Uefi => "uefi",
-        }
-    }
-}
-
-impl fmt::Display for BootMode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
+        self.into_str()
     }
 }
 
@@ -63,7 +56,7 @@ impl FromStr for BootMode {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        choice::named("boot_mode", text, &[Self::Bios, Self::Uefi], Self::as_str)
+        choice::named("boot_mode", text)
     }
 }
 

@@ -1,9 +1,11 @@
 //! Containers that install themselves: deploy interface `bootc`.
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 use super::ImageSpec;
 use crate::model::Invalid;
+use crate::model::choice;
 
 /// Maximum size of the SSH keys, which are passed to the container as a file and kept in history.
 pub const AUTHORIZED_KEYS_BYTES_MAX: usize = 64 * 1024;
@@ -31,9 +33,12 @@ pub struct BootcOptions {
 }
 
 /// A root file system that bootc can create.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum RootFilesystem {
     Ext4,
     Xfs,
@@ -41,14 +46,9 @@ pub enum RootFilesystem {
 }
 
 impl RootFilesystem {
-    /// The name that bootc accepts.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Ext4 => "ext4",
-            Self::Xfs => "xfs",
-            Self::Btrfs => "btrfs",
-        }
+        self.into_str()
     }
 }
 
@@ -56,12 +56,7 @@ impl std::str::FromStr for RootFilesystem {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        crate::model::choice::named(
-            "bootc.filesystem",
-            text,
-            &[Self::Ext4, Self::Xfs, Self::Btrfs],
-            Self::as_str,
-        )
+        choice::named("bootc.filesystem", text)
     }
 }
 

@@ -1,17 +1,19 @@
 //! The image of a deployment: its source, format and checksum as requested, and as prepared.
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use strum::{Display, IntoStaticStr, VariantArray};
 use uuid::Uuid;
 
 use crate::model::Invalid;
+use crate::model::choice;
 
 /// Where the agent downloads the image from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, IntoStaticStr)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum ImageDownloadSource {
     /// From the image cache, prepared and verified chunk by chunk.
     #[default]
@@ -23,14 +25,9 @@ pub enum ImageDownloadSource {
 }
 
 impl ImageDownloadSource {
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Local => "local",
-            Self::Http => "http",
-            Self::Swift => "swift",
-        }
+        self.into_str()
     }
 
     /// The download source that applies to `image`: the agent can download only HTTP URLs, and
@@ -66,9 +63,12 @@ impl FromStr for ImageDownloadSource {
 }
 
 /// Format of an image's content.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum DiskFormat {
     /// An unencoded copy of the disk.
     Raw,
@@ -85,36 +85,29 @@ pub enum DiskFormat {
 }
 
 impl DiskFormat {
-    const ALL: [Self; 6] = [Self::Raw, Self::Qcow2, Self::Vmdk, Self::Vhd, Self::Vhdx, Self::Vdi];
-
     /// Parses a format's name, or an alias that Ironic or QEMU uses.
     fn parse(text: &str) -> Option<Self> {
         let lower = text.to_ascii_lowercase();
         match lower.as_str() {
             "gpt" | "mbr" | "iso" => Some(Self::Raw),
             "vpc" => Some(Self::Vhd),
-            name => Self::ALL.into_iter().find(|format| format.as_str() == name),
+            name => choice::named("", name).ok(),
         }
     }
 
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Raw => "raw",
-            Self::Qcow2 => "qcow2",
-            Self::Vmdk => "vmdk",
-            Self::Vhd => "vhd",
-            Self::Vhdx => "vhdx",
-            Self::Vdi => "vdi",
-        }
+        self.into_str()
     }
 }
 
 /// Digest algorithms of image checksums.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Display, IntoStaticStr, VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum HashAlgorithm {
     /// MD5, for old checksum files. It detects transfer errors but does not prove origin.
     Md5,
@@ -125,14 +118,9 @@ pub enum HashAlgorithm {
 }
 
 impl HashAlgorithm {
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Md5 => "md5",
-            Self::Sha256 => "sha256",
-            Self::Sha512 => "sha512",
-        }
+        self.into_str()
     }
 
     /// Length of a digest in hexadecimal digits.
@@ -146,20 +134,11 @@ impl HashAlgorithm {
     }
 }
 
-impl fmt::Display for HashAlgorithm {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
 impl FromStr for HashAlgorithm {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        [Self::Md5, Self::Sha256, Self::Sha512]
-            .into_iter()
-            .find(|algorithm| algorithm.as_str().eq_ignore_ascii_case(text))
-            .ok_or_else(|| Invalid::new("os_hash_algo", text, "is not one of: md5, sha256, sha512"))
+        choice::named("os_hash_algo", &text.to_ascii_lowercase())
     }
 }
 
@@ -195,7 +174,8 @@ pub struct ImageSpec {
 }
 
 /// The kind of content in an image.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum ImageType {
     /// A disk, with its own partition table.
     #[default]
@@ -205,13 +185,9 @@ pub enum ImageType {
 }
 
 impl ImageType {
-    /// The name in Ironic's `image_type`.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::WholeDisk => "whole-disk",
-            Self::Partition => "partition",
-        }
+        self.into_str()
     }
 }
 
@@ -220,11 +196,7 @@ impl FromStr for ImageType {
 
     /// The empty string means `whole-disk`.
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        match text {
-            "" | "whole-disk" => Ok(Self::WholeDisk),
-            "partition" => Ok(Self::Partition),
-            _ => Err(Invalid::new("image_type", text, "is neither `whole-disk` nor `partition`")),
-        }
+        if text.is_empty() { Ok(Self::WholeDisk) } else { choice::named("image_type", text) }
     }
 }
 
@@ -283,7 +255,7 @@ impl ImageSpec {
         let disk_format = match input.disk_format {
             "" => None,
             text => Some(DiskFormat::parse(text).ok_or_else(|| {
-                let formats = DiskFormat::ALL.map(DiskFormat::as_str).join(", ");
+                let formats = choice::names(DiskFormat::VARIANTS);
                 Invalid::new("disk_format", text, format!("is not one of {formats}"))
             })?),
         };

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 use super::image::parse_checksum;
 use super::{HashAlgorithm, ImageChecksum, ImageInput, KernelAndRamdisk, check_boot_url};
@@ -73,9 +74,12 @@ pub enum KsTemplate {
 
 /// The progress that an installer reports. The names are stored; the last three are Ironic's
 /// `agent_status`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, IntoStaticStr,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum InstallerStatus {
     /// The installer has fetched its kickstart, which authorizes it to report.
     Fetched,
@@ -88,15 +92,9 @@ pub enum InstallerStatus {
 }
 
 impl InstallerStatus {
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Fetched => "fetched",
-            Self::Start => "start",
-            Self::End => "end",
-            Self::Error => "error",
-        }
+        self.into_str()
     }
 }
 

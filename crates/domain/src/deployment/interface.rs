@@ -1,16 +1,29 @@
 //! Deploy interfaces: how a deployment is installed on a machine.
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use strum::{Display, IntoStaticStr, VariantArray};
 
 use crate::model::{Invalid, choice};
 
 /// How a deployment is installed on the machine. The names are Ironic's, and are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Default,
+    Serialize,
+    Deserialize,
+    Display,
+    IntoStaticStr,
+    VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum DeployInterface {
     /// The agent writes an image.
     #[default]
@@ -34,33 +47,9 @@ pub enum DeployInterface {
 }
 
 impl DeployInterface {
-    /// All deploy interfaces.
-    pub const ALL: &'static [Self] = &[
-        Self::Direct,
-        Self::CustomAgent,
-        Self::Ramdisk,
-        Self::Ansible,
-        Self::Bootc,
-        Self::Anaconda,
-        Self::Noop,
-        Self::Autodetect,
-        Self::Fake,
-    ];
-
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Direct => "direct",
-            Self::CustomAgent => "custom-agent",
-            Self::Ramdisk => "ramdisk",
-            Self::Ansible => "ansible",
-            Self::Bootc => "bootc",
-            Self::Anaconda => "anaconda",
-            Self::Noop => "noop",
-            Self::Fake => "fake",
-            Self::Autodetect => "autodetect",
-        }
+        self.into_str()
     }
 
     /// Whether an agent runs on the machine during a deployment.
@@ -73,16 +62,10 @@ impl DeployInterface {
     }
 }
 
-impl fmt::Display for DeployInterface {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
 impl FromStr for DeployInterface {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        choice::named("deploy_interface", text, Self::ALL, Self::as_str)
+        choice::named("deploy_interface", text)
     }
 }

@@ -4,8 +4,10 @@
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 use crate::model::Invalid;
+use crate::model::choice;
 
 /// The partitions other than the EFI system partition. As in Ironic's keys, GB means GiB and MB
 /// means MiB.
@@ -33,9 +35,12 @@ pub struct Ephemeral {
 }
 
 /// A file system that the agent can create.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, IntoStaticStr, VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum EphemeralFormat {
     /// The usual Linux file system.
     #[default]
@@ -45,13 +50,9 @@ pub enum EphemeralFormat {
 }
 
 impl EphemeralFormat {
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Ext4 => "ext4",
-            Self::Vfat => "vfat",
-        }
+        self.into_str()
     }
 }
 
@@ -59,11 +60,7 @@ impl FromStr for EphemeralFormat {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        match text {
-            "ext4" => Ok(Self::Ext4),
-            "vfat" => Ok(Self::Vfat),
-            _ => Err(Invalid::new("ephemeral_format", text, "is neither `ext4` nor `vfat`")),
-        }
+        choice::named("ephemeral_format", text)
     }
 }
 

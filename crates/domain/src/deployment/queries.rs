@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use strum::IntoStaticStr;
 
 use crate::deployment::{ConfigDrive, DeployInterface, Deployment, DeploymentSpec, ImageChecksum};
 use crate::disk::DiskHints;
@@ -27,7 +28,8 @@ pub struct Comparison {
 }
 
 /// What to do with a system, given the deployment that is wanted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Verdict {
     /// It is that deployment.
     Matches,
@@ -68,15 +70,9 @@ impl Verdict {
         }
     }
 
-    /// The name in the API.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Matches => "matches",
-            Self::Keep => "keep",
-            Self::Unknown => "unknown",
-            Self::Replace => "replace",
-        }
+        self.into_str()
     }
 }
 

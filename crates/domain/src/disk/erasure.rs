@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strum::IntoStaticStr;
 
 use crate::identity::SystemIdentity;
 use crate::model::ids::PlanId;
@@ -13,9 +14,12 @@ use crate::model::{EventHash, Invalid, Revision, Timestamp};
 use crate::node::NodeSpec;
 
 /// The strength of an erasure.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, IntoStaticStr,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "EraseLevel"))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Level {
     /// The data cannot be read through the drive's interface.
     Clear,
@@ -24,13 +28,9 @@ pub enum Level {
 }
 
 impl Level {
-    /// The serialized name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Clear => "clear",
-            Self::Purge => "purge",
-        }
+        self.into_str()
     }
 }
 
@@ -46,9 +46,10 @@ impl FromStr for Level {
 }
 
 /// The result for a medium.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, IntoStaticStr)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "EraseOutcome"))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Outcome {
     /// The technique was applied.
     Erased,
@@ -62,15 +63,9 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// The serialized name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Erased => "erased",
-            Self::Skipped => "skipped",
-            Self::Failed => "failed",
-            Self::Unknown => "unknown",
-        }
+        self.into_str()
     }
 }
 

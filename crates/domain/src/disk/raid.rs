@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strum::{EnumString, IntoStaticStr};
 
 use super::{RaidEntry, RaidError, RaidKind, RaidLayout};
 use crate::model::Invalid;
@@ -77,50 +78,51 @@ pub enum RaidController {
 /// A RAID level: how an array distributes data over its disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(EnumString, IntoStaticStr)]
+#[strum(const_into_str)]
 pub enum RaidLevel {
     /// Striping without redundancy.
     #[serde(rename = "0")]
+    #[strum(serialize = "0")]
     Stripes,
     /// Mirroring: every disk has the same data.
     #[serde(rename = "1")]
+    #[strum(serialize = "1")]
     Mirror,
     /// Striping with parity; tolerates the loss of any one disk.
     #[serde(rename = "5")]
+    #[strum(serialize = "5")]
     OneParity,
     /// Striping with double parity; tolerates the loss of any two disks.
     #[serde(rename = "6")]
+    #[strum(serialize = "6")]
     TwoParities,
     /// Striping across mirrors.
     #[serde(rename = "1+0")]
+    #[strum(serialize = "1+0")]
     StripedMirrors,
 }
 
 impl RaidLevel {
-    /// Each level with its name in Ironic and its minimum number of disks.
-    const ALL: [(&'static str, Self, usize); 5] = [
-        ("0", Self::Stripes, 2),
-        ("1", Self::Mirror, 2),
-        ("5", Self::OneParity, 3),
-        ("6", Self::TwoParities, 4),
-        ("1+0", Self::StripedMirrors, 4),
-    ];
-
-    /// Ironic's name.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        Self::ALL.iter().find(|(_, level, _)| *level == self).map_or("", |(name, ..)| name)
-    }
-
     /// The level with this name, if any.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.iter().find(|(known, ..)| *known == name).map(|(_, level, _)| *level)
+        name.parse().ok()
+    }
+
+    #[deprecated = "STRUM"]
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
 
     /// The minimum number of disks.
     #[must_use]
-    pub fn disks_min(self) -> usize {
-        Self::ALL.iter().find(|(_, level, _)| *level == self).map_or(0, |(.., disks)| *disks)
+    pub const fn disks_min(self) -> usize {
+        match self {
+            Self::Stripes | Self::Mirror => 2,
+            Self::OneParity => 3,
+            Self::TwoParities | Self::StripedMirrors => 4,
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use serde_json::Value;
+use strum::{IntoStaticStr, VariantArray};
 
 use crate::firmware::values::{FirmwareItem, FirmwareValues, versions_in};
 use crate::firmware::{FirmwareStep, is_same_version};
@@ -19,7 +20,8 @@ use crate::model::secret::is_bios_password;
 use crate::plan::RequestedStep;
 
 /// The result of comparing a machine with a baseline.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Drift {
     /// At least one value differs.
     Different,
@@ -33,17 +35,12 @@ pub enum Drift {
 const HIDDEN: &str = "******";
 
 impl Drift {
-    /// All results.
+    /// In the order of tables.
     pub const ALL: [Self; 3] = [Self::Equal, Self::Different, Self::Unknown];
 
-    /// The name in selectors, metrics and the API.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Different => "different",
-            Self::Unknown => "unknown",
-            Self::Equal => "equal",
-        }
+        self.into_str()
     }
 }
 

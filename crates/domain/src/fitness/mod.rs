@@ -19,9 +19,11 @@ pub mod queries;
 mod rules;
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 pub use self::parts::{PartCounts, describe_gpus};
 use crate::identity::MachineHealth;
+use crate::model::choice;
 use crate::model::{Invalid, Timestamp};
 use crate::node::Node;
 use crate::tenant::Tenure;
@@ -41,9 +43,22 @@ const SOURCE_BYTES_MAX: usize = 64;
 const MESSAGE_CHARACTERS_MAX: usize = 1000;
 
 /// What an alert means for the node's use.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    IntoStaticStr,
+    VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Severity {
     /// It is only shown.
     Warning,
@@ -66,7 +81,8 @@ pub struct Alert {
 }
 
 /// Where a server stands for those who sell or count it. The first that applies is its own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Availability {
     /// It has a critical alert.
     Unfit,
@@ -79,13 +95,9 @@ pub enum Availability {
 }
 
 impl Severity {
-    /// The name in messages.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Warning => "warning",
-            Self::Critical => "critical",
-        }
+        self.into_str()
     }
 
     pub(crate) const fn of(health: MachineHealth) -> Option<Self> {
@@ -101,8 +113,7 @@ impl std::str::FromStr for Severity {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        let all = [Self::Warning, Self::Critical];
-        crate::model::choice::named("severity", &text.to_lowercase(), &all, Self::as_str)
+        choice::named("severity", &text.to_lowercase())
     }
 }
 
@@ -110,15 +121,9 @@ impl Availability {
     /// In the order of tables.
     pub const ALL: [Self; 4] = [Self::Free, Self::Leased, Self::Unfit, Self::Other];
 
-    /// The name in selectors and metrics.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Free => "free",
-            Self::Leased => "leased",
-            Self::Unfit => "unfit",
-            Self::Other => "other",
-        }
+        self.into_str()
     }
 }
 

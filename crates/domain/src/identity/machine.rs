@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 use super::SystemIdentity;
 use crate::agent::{EarlyBoot, IdleAgent};
@@ -99,11 +100,15 @@ pub struct MachineModel {
 }
 
 /// A machine's overall health. The names are Redfish's, and are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, IntoStaticStr,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[strum(const_into_str)]
 pub enum MachineHealth {
     /// Normal.
     #[serde(rename = "OK")]
+    #[strum(serialize = "OK")]
     Ok,
     /// Needs attention.
     Warning,
@@ -112,19 +117,15 @@ pub enum MachineHealth {
 }
 
 impl MachineHealth {
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Ok => "OK",
-            Self::Warning => "Warning",
-            Self::Critical => "Critical",
-        }
+        self.into_str()
     }
 }
 
 /// A processor architecture for which there are deploy ramdisks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Architecture {
     /// x86-64.
     Amd64,
@@ -133,9 +134,6 @@ pub enum Architecture {
 }
 
 impl Architecture {
-    /// All architectures.
-    pub const ALL: [Self; 2] = [Self::Amd64, Self::Arm64];
-
     /// The architecture with this name in Linux, Debian or iPXE.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
@@ -146,13 +144,9 @@ impl Architecture {
         }
     }
 
-    /// Debian's name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Amd64 => "amd64",
-            Self::Arm64 => "arm64",
-        }
+        self.into_str()
     }
 }
 

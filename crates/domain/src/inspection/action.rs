@@ -4,11 +4,13 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strum::{IntoStaticStr, VariantArray};
 
 use super::path::{check_placeholders, filled, text};
 use super::{OBJECTS, TEXTS};
 use crate::inspection::error::RuleError;
 use crate::model::Invalid;
+use crate::model::choice;
 use crate::node::{FieldChange, Trait};
 
 /// An action of an inspection rule.
@@ -27,9 +29,12 @@ pub struct Action {
 }
 
 /// The operation of an action.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum ActionOperation {
     /// Set a field.
     Set,
@@ -44,18 +49,9 @@ pub enum ActionOperation {
 }
 
 impl ActionOperation {
-    const ALL: [(&'static str, Self); 5] = [
-        ("set", Self::Set),
-        ("unset", Self::Unset),
-        ("add-trait", Self::AddTrait),
-        ("remove-trait", Self::RemoveTrait),
-        ("fail", Self::Fail),
-    ];
-
-    /// The serialized name.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        Self::ALL.iter().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
+    #[deprecated = "STRUM"]
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
 }
 
@@ -63,11 +59,7 @@ impl FromStr for ActionOperation {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        let known = Self::ALL.iter().find(|(name, _)| *name == text);
-        known.map(|(_, operation)| *operation).ok_or_else(|| {
-            let names = Self::ALL.map(|(name, _)| name).join(", ");
-            Invalid::new("op", text, format!("is not one of: {names}"))
-        })
+        choice::named("op", text)
     }
 }
 

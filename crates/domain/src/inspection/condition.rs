@@ -4,11 +4,14 @@ use std::cmp::Ordering;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
 use regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strum::{IntoStaticStr, VariantArray};
 
 use super::path::{check_path, lookup, text};
+use crate::model::choice;
 use crate::model::{Invalid, JsonMap};
 
 /// The maximum size of a compiled pattern, in bytes.
@@ -60,9 +63,12 @@ pub enum Multiple {
 }
 
 /// A comparison operator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Operator {
     /// Equal.
     Eq,
@@ -95,27 +101,9 @@ pub enum Operator {
 }
 
 impl Operator {
-    const ALL: [(&'static str, Self); 14] = [
-        ("eq", Self::Eq),
-        ("ne", Self::Ne),
-        ("lt", Self::Lt),
-        ("le", Self::Le),
-        ("gt", Self::Gt),
-        ("ge", Self::Ge),
-        ("one-of", Self::OneOf),
-        ("contains", Self::Contains),
-        ("matches", Self::Matches),
-        ("in-net", Self::InNet),
-        ("is-none", Self::IsNone),
-        ("is-empty", Self::IsEmpty),
-        ("is-true", Self::IsTrue),
-        ("is-false", Self::IsFalse),
-    ];
-
-    /// The serialized name.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        Self::ALL.iter().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
+    #[deprecated = "STRUM"]
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
 
     const fn takes_value(self) -> bool {
@@ -127,14 +115,9 @@ impl FromStr for Operator {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        let known = Self::ALL.iter().find(|(name, _)| *name == text);
-        known.map(|(_, operator)| *operator).ok_or_else(|| {
-            let names = Self::ALL.map(|(name, _)| name).join(", ");
-            Invalid::new(
-                "op",
-                text,
-                format!("is not one of: {names}; a leading `!` negates an operator"),
-            )
+        choice::named("op", text).map_err(|mut invalid: Invalid| {
+            invalid.reason += "; a leading `!` negates an operator";
+            invalid
         })
     }
 }
@@ -266,32 +249,15 @@ pub(super) fn pattern(op: Operator, value: &Value) -> Result<Regex, PatternError
     pattern.map_err(|error| PatternError::Syntax { error })
 }
 
-/// Parses CIDR notation into an address and a prefix length.
-fn network(value: &Value) -> Option<(IpAddr, u32)> {
-    let (address, bits) = value.as_str()?.split_once('/')?;
-    let (address, bits) = (address.parse::<IpAddr>().ok()?, bits.parse().ok()?);
-    (bits <= width(address)).then_some((address, bits))
-}
-
-const fn width(address: IpAddr) -> u32 {
-    if address.is_ipv4() { 32 } else { 128 }
+fn network(value: &Value) -> Option<IpNet> {
+    value.as_str()?.parse().ok()
 }
 
 pub(super) fn is_in(found: &Value, value: &Value) -> bool {
     // Interface addresses include a prefix length.
-    let found = found.as_str().map(|text| text.split('/').next().unwrap_or_default());
-    let (Some(address), Some((network, bits))) =
-        (found.and_then(|text| text.parse::<IpAddr>().ok()), network(value))
-    else {
-        return false;
-    };
-    let number = |address: IpAddr| match address {
-        IpAddr::V4(address) => u128::from(address.to_bits()),
-        IpAddr::V6(address) => address.to_bits(),
-    };
-    let apart = number(address) ^ number(network);
-    address.is_ipv4() == network.is_ipv4()
-        && apart.checked_shr(width(network) - bits).unwrap_or_default() == 0
+    let found = found.as_str().and_then(|text| text.split('/').next()?.parse::<IpAddr>().ok());
+    let (Some(address), Some(network)) = (found, network(value)) else { return false };
+    network.contains(&address)
 }
 
 #[cfg(test)]

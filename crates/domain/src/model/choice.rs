@@ -1,24 +1,22 @@
 //! Helpers for parsing one of a fixed set of names.
 
+use strum::VariantArray;
+
 use crate::model::Invalid;
 
-/// Returns the item of `all` whose name is `text`.
+/// Returns the variant whose name is `text`.
 ///
 /// # Errors
 /// [`Invalid`] for `field`, listing the valid names.
-pub(crate) fn named<T: Copy>(
-    field: &str,
-    text: &str,
-    all: &[T],
-    name: fn(T) -> &'static str,
-) -> Result<T, Invalid> {
-    all.iter()
-        .copied()
-        .find(|it| name(*it) == text)
-        .ok_or_else(|| Invalid::new(field, text, format!("is not one of: {}", names(all, name))))
+pub(crate) fn named<T>(field: &str, text: &str) -> Result<T, Invalid>
+where
+    T: VariantArray + Copy + Into<&'static str>,
+{
+    let found = T::VARIANTS.iter().copied().find(|variant| (*variant).into() == text);
+    found.ok_or_else(|| Invalid::new(field, text, format!("is not one of: {}", names(T::VARIANTS))))
 }
 
 /// The names of `all`, comma-separated, for error messages.
-pub(crate) fn names<T: Copy>(all: &[T], name: fn(T) -> &'static str) -> String {
-    all.iter().map(|it| name(*it)).collect::<Vec<_>>().join(", ")
+pub(crate) fn names<T: Copy + Into<&'static str>>(all: &[T]) -> String {
+    all.iter().map(|variant| (*variant).into()).collect::<Vec<_>>().join(", ")
 }

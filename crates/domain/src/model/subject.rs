@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use strum::IntoStaticStr;
 use uuid::Uuid;
 
 use crate::model::Invalid;
@@ -13,7 +14,8 @@ use crate::model::ids::{
 };
 
 /// The resource that an event is about. Each subject has its own sequence of events.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Subject {
     /// The cluster itself.
     Cluster,
@@ -42,22 +44,9 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// The `KIND` in the text form.
+    #[deprecated = "STRUM"]
     pub(crate) const fn kind(&self) -> &'static str {
-        match self {
-            Self::Cluster => "cluster",
-            Self::Node(_) => "node",
-            Self::Port(_) => "port",
-            Self::Portgroup(_) => "portgroup",
-            Self::Conductor(_) => "conductor",
-            Self::VolumeTarget(_) => "volume_target",
-            Self::VolumeConnector(_) => "volume_connector",
-            Self::Chassis(_) => "chassis",
-            Self::Allocation(_) => "allocation",
-            Self::Template(_) => "template",
-            Self::InspectionRule(_) => "inspection_rule",
-            Self::Rollout(_) => "rollout",
-        }
+        self.into_str()
     }
 
     /// The subject's UUID, if it has one.

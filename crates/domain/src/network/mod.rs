@@ -14,9 +14,8 @@ pub mod queries;
 pub mod rules;
 mod switchport;
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
+use strum::{Display, IntoStaticStr};
 
 pub use self::attachment::{Attachment, Binding, Move, NetworkUser, Placement, Reset, Usage, Vif};
 pub use self::link::{Link, check_link_text};
@@ -25,9 +24,22 @@ pub(crate) use self::switchport::parse_vlans;
 pub use self::switchport::{Mode, SWITCHPORT, Switchport};
 
 /// The purpose of a network. The names are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    Display,
+    IntoStaticStr,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Network {
     /// For unused ports. It has no connectivity.
     Idle,
@@ -50,18 +62,9 @@ impl Network {
     pub const SERVICES: [Self; 5] =
         [Self::Inspection, Self::Cleaning, Self::Provisioning, Self::Rescuing, Self::Servicing];
 
-    /// The serialized name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Idle => "idle",
-            Self::Inspection => "inspection",
-            Self::Cleaning => "cleaning",
-            Self::Provisioning => "provisioning",
-            Self::Rescuing => "rescuing",
-            Self::Servicing => "servicing",
-            Self::Tenant => "tenant",
-        }
+        self.into_str()
     }
 
     /// Whether it reaches the conductors.
@@ -72,12 +75,6 @@ impl Network {
 
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         Self::SERVICES.into_iter().chain([Self::Idle, Self::Tenant])
-    }
-}
-
-impl fmt::Display for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strum::IntoStaticStr;
 
 use crate::model::Invalid;
 use crate::model::json::JsonMap;
@@ -40,9 +41,10 @@ enum SwitchportError {
 }
 
 /// The mode of a switch port. The names are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Mode {
     /// One untagged VLAN.
     Access,
@@ -53,14 +55,9 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// The serialized name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Access => "access",
-            Self::Trunk => "trunk",
-            Self::Hybrid => "hybrid",
-        }
+        self.into_str()
     }
 }
 

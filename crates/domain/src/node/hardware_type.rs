@@ -1,10 +1,13 @@
 //! The kinds of machines that conductors can drive.
 
+use strum::{EnumString, IntoStaticStr, VariantArray};
+
 use super::NodeSpec;
 
 /// A hardware type. Nodes and conductors store the name, which may belong to a type that only a
 /// later version knows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, EnumString, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum HardwareType {
     /// A Redfish BMC.
     Redfish,
@@ -19,26 +22,15 @@ pub enum HardwareType {
 }
 
 impl HardwareType {
-    /// All hardware types.
-    pub const ALL: &[Self] =
-        &[Self::Redfish, Self::Idrac, Self::Ipmi, Self::ManualManagement, Self::Fake];
-
-    /// The type that a node's `driver` names.
+    /// The hardware type with this name, if any.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|it| it.as_str() == name)
+        name.parse().ok()
     }
 
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Redfish => "redfish",
-            Self::Idrac => "idrac",
-            Self::Ipmi => "ipmi",
-            Self::ManualManagement => "manual-management",
-            Self::Fake => "fake",
-        }
+        self.into_str()
     }
 
     /// The name in Ironic's API.
@@ -50,7 +42,7 @@ impl HardwareType {
     /// The type with this name in Ironic's API or in ours.
     #[must_use]
     pub fn named_in_ironic(name: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|it| it.ironic_name() == name || it.as_str() == name)
+        Self::VARIANTS.iter().copied().find(|it| it.ironic_name() == name || it.as_str() == name)
     }
 
     /// The prefix of the BMC's keys in `driver_info`; `None` if there is no BMC.

@@ -1,6 +1,8 @@
 //! Ironic's hardware interfaces other than `deploy`, and the implementations that each hardware
 //! type accepts.
 
+use strum::VariantArray;
+
 use super::{HardwareType, NodeSpec};
 use crate::boot::BootInterface;
 use crate::deployment::DeployInterface;
@@ -130,7 +132,7 @@ impl NodeSpec {
         };
         if self.deploy_interface == Some(DeployInterface::Fake) && !self.is_fake() {
             let others =
-                DeployInterface::ALL.iter().map(|it| it.as_str()).filter(|it| *it != "fake");
+                DeployInterface::VARIANTS.iter().map(|it| it.as_str()).filter(|it| *it != "fake");
             return refuse("deploy", "fake", &others.collect::<Vec<_>>());
         }
         for (kind, name) in &*self.interfaces {

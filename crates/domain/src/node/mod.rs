@@ -22,6 +22,7 @@ mod traits;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 use crate::bmc::{Management, Power};
 use crate::boot::{drive_network_problem, static_network};
@@ -103,33 +104,32 @@ pub struct Node {
 }
 
 /// A machine's fault. The names are Ironic's, and are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Fault {
     /// A power change failed.
     #[serde(rename = "power failure")]
+    #[strum(serialize = "power failure")]
     Power,
     /// Cleaning failed.
     #[serde(rename = "clean failure")]
+    #[strum(serialize = "clean failure")]
     Clean,
     /// A failed rescue could not be torn down.
     #[serde(rename = "rescue abort failure")]
+    #[strum(serialize = "rescue abort failure")]
     RescueAbort,
     /// Servicing failed.
     #[serde(rename = "service failure")]
+    #[strum(serialize = "service failure")]
     Service,
 }
 
 impl Fault {
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Power => "power failure",
-            Self::Clean => "clean failure",
-            Self::RescueAbort => "rescue abort failure",
-            Self::Service => "service failure",
-        }
+        self.into_str()
     }
 }
 

@@ -6,156 +6,200 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
+use strum::{Display, IntoStaticStr, VariantArray};
 
-use crate::model::Invalid;
+use crate::model::{Invalid, choice};
 
-macro_rules! named {
-    ($(#[$doc:meta])* $name:ident, $field:literal { $($(#[$vdoc:meta])* $variant:ident = $text:literal),+ $(,)? }) => {
-        $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[cfg_attr(test, derive(schemars::JsonSchema))]
-        pub enum $name { $($(#[$vdoc])* #[cfg_attr(test, schemars(rename = $text))] $variant),+ }
-
-        impl $name {
-            /// All variants, in declaration order.
-            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
-
-            /// The name as it is stored and shown.
-            #[must_use]
-            pub const fn as_str(self) -> &'static str {
-                match self { $(Self::$variant => $text),+ }
-            }
-        }
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(self.as_str())
-            }
-        }
-
-        impl FromStr for $name {
-            type Err = Invalid;
-
-            fn from_str(text: &str) -> Result<Self, Invalid> {
-                Self::ALL.iter().copied().find(|item| item.as_str() == text).ok_or_else(|| {
-                    let known: Vec<_> = Self::ALL.iter().map(|item| item.as_str()).collect();
-                    Invalid::new($field, text, format!("is not one of: {}", known.join(", ")))
-                })
-            }
-        }
-
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.serialize_str(self.as_str())
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
-            }
-        }
-    };
+/// A node's state in the provisioning lifecycle.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    Display,
+    IntoStaticStr,
+    VariantArray,
+)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
+pub enum ProvisionState {
+    /// Registered, but not yet verified as reachable.
+    Enroll,
+    /// Power control is being verified.
+    Verifying,
+    /// Managed, but not available for deployment.
+    Manageable,
+    /// Being inspected; a conductor is working.
+    Inspecting,
+    /// Being inspected; waiting for the agent.
+    #[serde(rename = "inspect wait")]
+    #[strum(serialize = "inspect wait")]
+    InspectWait,
+    /// Inspection failed.
+    #[serde(rename = "inspect failed")]
+    #[strum(serialize = "inspect failed")]
+    InspectFailed,
+    /// Being taken over with its existing workload.
+    Adopting,
+    /// Adoption failed.
+    #[serde(rename = "adopt failed")]
+    #[strum(serialize = "adopt failed")]
+    AdoptFailed,
+    /// Being cleaned; a conductor is working.
+    Cleaning,
+    /// Being cleaned; waiting for the agent.
+    #[serde(rename = "clean wait")]
+    #[strum(serialize = "clean wait")]
+    CleanWait,
+    /// Cleaning is paused until `unhold` is requested.
+    #[serde(rename = "clean hold")]
+    #[strum(serialize = "clean hold")]
+    CleanHold,
+    /// Cleaning failed.
+    #[serde(rename = "clean failed")]
+    #[strum(serialize = "clean failed")]
+    CleanFailed,
+    /// Clean and available for deployment.
+    Available,
+    /// Being deployed; a conductor is working.
+    Deploying,
+    /// Being deployed; waiting for the agent.
+    #[serde(rename = "wait call-back")]
+    #[strum(serialize = "wait call-back")]
+    WaitCallBack,
+    /// Deployment is paused until `unhold` is requested.
+    #[serde(rename = "deploy hold")]
+    #[strum(serialize = "deploy hold")]
+    DeployHold,
+    /// Deployment failed.
+    #[serde(rename = "deploy failed")]
+    #[strum(serialize = "deploy failed")]
+    DeployFailed,
+    /// Deployed and running.
+    Active,
+    /// The deployment is being torn down.
+    Deleting,
+    /// Tearing down the deployment failed.
+    Error,
+    /// Booting the rescue ramdisk; a conductor is working.
+    Rescuing,
+    /// Booting the rescue ramdisk; waiting for the agent.
+    #[serde(rename = "rescue wait")]
+    #[strum(serialize = "rescue wait")]
+    RescueWait,
+    /// Running the rescue ramdisk, which a user can log in to.
+    Rescue,
+    /// Booting the rescue ramdisk failed.
+    #[serde(rename = "rescue failed")]
+    #[strum(serialize = "rescue failed")]
+    RescueFailed,
+    /// Booting the deployed system again.
+    Unrescuing,
+    /// Booting the deployed system again failed.
+    #[serde(rename = "unrescue failed")]
+    #[strum(serialize = "unrescue failed")]
+    UnrescueFailed,
+    /// Being serviced; a conductor is working.
+    Servicing,
+    /// Being serviced; waiting for the agent.
+    #[serde(rename = "service wait")]
+    #[strum(serialize = "service wait")]
+    ServiceWait,
+    /// Servicing is paused until `unhold` is requested.
+    #[serde(rename = "service hold")]
+    #[strum(serialize = "service hold")]
+    ServiceHold,
+    /// Servicing failed.
+    #[serde(rename = "service failed")]
+    #[strum(serialize = "service failed")]
+    ServiceFailed,
 }
 
-named!(
-    /// A node's state in the provisioning lifecycle.
-    ProvisionState, "provision_state" {
-        /// Registered, but not yet verified as reachable.
-        Enroll = "enroll",
-        /// Power control is being verified.
-        Verifying = "verifying",
-        /// Managed, but not available for deployment.
-        Manageable = "manageable",
-        /// Being inspected; a conductor is working.
-        Inspecting = "inspecting",
-        /// Being inspected; waiting for the agent.
-        InspectWait = "inspect wait",
-        /// Inspection failed.
-        InspectFailed = "inspect failed",
-        /// Being taken over with its existing workload.
-        Adopting = "adopting",
-        /// Adoption failed.
-        AdoptFailed = "adopt failed",
-        /// Being cleaned; a conductor is working.
-        Cleaning = "cleaning",
-        /// Being cleaned; waiting for the agent.
-        CleanWait = "clean wait",
-        /// Cleaning is paused until `unhold` is requested.
-        CleanHold = "clean hold",
-        /// Cleaning failed.
-        CleanFailed = "clean failed",
-        /// Clean and available for deployment.
-        Available = "available",
-        /// Being deployed; a conductor is working.
-        Deploying = "deploying",
-        /// Being deployed; waiting for the agent.
-        WaitCallBack = "wait call-back",
-        /// Deployment is paused until `unhold` is requested.
-        DeployHold = "deploy hold",
-        /// Deployment failed.
-        DeployFailed = "deploy failed",
-        /// Deployed and running.
-        Active = "active",
-        /// The deployment is being torn down.
-        Deleting = "deleting",
-        /// Tearing down the deployment failed.
-        Error = "error",
-        /// Booting the rescue ramdisk; a conductor is working.
-        Rescuing = "rescuing",
-        /// Booting the rescue ramdisk; waiting for the agent.
-        RescueWait = "rescue wait",
-        /// Running the rescue ramdisk, which a user can log in to.
-        Rescue = "rescue",
-        /// Booting the rescue ramdisk failed.
-        RescueFailed = "rescue failed",
-        /// Booting the deployed system again.
-        Unrescuing = "unrescuing",
-        /// Booting the deployed system again failed.
-        UnrescueFailed = "unrescue failed",
-        /// Being serviced; a conductor is working.
-        Servicing = "servicing",
-        /// Being serviced; waiting for the agent.
-        ServiceWait = "service wait",
-        /// Servicing is paused until `unhold` is requested.
-        ServiceHold = "service hold",
-        /// Servicing failed.
-        ServiceFailed = "service failed",
+impl ProvisionState {
+    #[deprecated = "STRUM"]
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
     }
-);
+}
 
-named!(
-    /// A user request that changes the provision state.
-    Verb, "verb" {
-        /// Make the node manageable.
-        Manage = "manage",
-        /// Discover the machine's hardware.
-        Inspect = "inspect",
-        /// Take over the machine with its existing workload.
-        Adopt = "adopt",
-        /// Run the given clean steps.
-        Clean = "clean",
-        /// Make the node available.
-        Provide = "provide",
-        /// Deploy an image.
-        Deploy = "deploy",
-        /// Deploy an image again.
-        Rebuild = "rebuild",
-        /// Tear down the deployment.
-        Undeploy = "undeploy",
-        /// Stop the operation in progress.
-        Abort = "abort",
-        /// Boot a ramdisk that a user can log in to.
-        Rescue = "rescue",
-        /// Boot the deployed system again.
-        Unrescue = "unrescue",
-        /// Run steps on a deployed machine, keeping the deployment.
-        Service = "service",
-        /// Resume after a hold.
-        Unhold = "unhold",
+impl FromStr for ProvisionState {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        choice::named("provision_state", text)
     }
-);
+}
+
+/// A user request that changes the provision state.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    Display,
+    IntoStaticStr,
+    VariantArray,
+)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
+pub enum Verb {
+    /// Make the node manageable.
+    Manage,
+    /// Discover the machine's hardware.
+    Inspect,
+    /// Take over the machine with its existing workload.
+    Adopt,
+    /// Run the given clean steps.
+    Clean,
+    /// Make the node available.
+    Provide,
+    /// Deploy an image.
+    Deploy,
+    /// Deploy an image again.
+    Rebuild,
+    /// Tear down the deployment.
+    Undeploy,
+    /// Stop the operation in progress.
+    Abort,
+    /// Boot a ramdisk that a user can log in to.
+    Rescue,
+    /// Boot the deployed system again.
+    Unrescue,
+    /// Run steps on a deployed machine, keeping the deployment.
+    Service,
+    /// Resume after a hold.
+    Unhold,
+}
+
+impl Verb {
+    #[deprecated = "STRUM"]
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
+    }
+}
+
+impl FromStr for Verb {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        choice::named("verb", text)
+    }
+}
 
 /// The cause of a transition: a verb, or the progress of a plan. The names are Ironic's event
 /// names.
@@ -361,7 +405,7 @@ impl ProvisionState {
     /// The verbs that the table allows here.
     #[must_use]
     pub fn verbs(self) -> Vec<Verb> {
-        Verb::ALL
+        Verb::VARIANTS
             .iter()
             .copied()
             .filter(|verb| self.after(Trigger::Verb(*verb)).is_some())
@@ -464,7 +508,7 @@ mod tests {
 
     #[test]
     fn transitions_enter_and_leave_every_state() {
-        for state in ProvisionState::ALL {
+        for state in ProvisionState::VARIANTS {
             assert!(TRANSITIONS.iter().any(|row| row.from == *state), "{state} is a dead end");
             if *state != ProvisionState::Enroll {
                 assert!(
@@ -477,7 +521,7 @@ mod tests {
 
     #[test]
     fn transitions_fail_only_transient_states_and_leave_stable_ones_on_request() {
-        for state in ProvisionState::ALL {
+        for state in ProvisionState::VARIANTS {
             assert_eq!(state.after(Trigger::Fail).is_some(), state.is_transient(), "{state}");
             if !state.is_transient() {
                 assert!(
@@ -493,12 +537,12 @@ mod tests {
 
     #[test]
     fn state_count_matches_ironic() {
-        assert_eq!(ProvisionState::ALL.len(), 30);
+        assert_eq!(ProvisionState::VARIANTS.len(), 30);
     }
 
     #[test]
     fn parse_round_trips_state_names() {
-        for state in ProvisionState::ALL {
+        for state in ProvisionState::VARIANTS {
             assert_eq!(state.as_str().parse(), Ok(*state));
         }
         let error = "deployed".parse::<ProvisionState>().unwrap_err();

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 use crate::bmc::{BootOnce, ManagementChange, PowerTarget};
 use crate::model::ids::{CommandId, NodeId, RolloutId};
@@ -108,9 +109,10 @@ pub struct SourceRights {
 }
 
 /// The way in which an operation has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Ending {
     /// All of its work is done.
     Succeeded,
@@ -123,15 +125,9 @@ pub enum Ending {
 }
 
 impl Ending {
-    /// The stored name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Succeeded => "succeeded",
-            Self::Failed => "failed",
-            Self::Aborted => "aborted",
-            Self::Superseded => "superseded",
-        }
+        self.into_str()
     }
 }
 

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use strum::EnumString;
 
 use super::Step;
 use super::step::own_steps;
@@ -48,7 +49,8 @@ const POWER_LIMIT_SECONDS: u64 = 10 * 60;
 const WAIT_MARGIN_SECONDS: u64 = 60;
 
 /// Ironic's universal steps: they belong to no interface, and can be in any list.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, EnumString)]
+#[strum(serialize_all = "snake_case")]
 pub enum UniversalStep {
     /// Power on.
     PowerOn,
@@ -63,18 +65,10 @@ pub enum UniversalStep {
 }
 
 impl UniversalStep {
-    const ALL: [(&'static str, Self); 5] = [
-        ("power_on", Self::PowerOn),
-        ("power_off", Self::PowerOff),
-        ("reboot", Self::Reboot),
-        ("hold", Self::Hold),
-        ("wait", Self::Wait),
-    ];
-
     /// The step with this name, if any.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.iter().find(|(known, _)| *known == name).map(|(_, step)| *step)
+        name.parse().ok()
     }
 }
 

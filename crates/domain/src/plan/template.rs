@@ -2,13 +2,14 @@
 //! runbooks, which cleaning and servicing run.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::iter::once;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use strum::{Display, IntoStaticStr, VariantArray};
 
 use crate::model::Invalid;
+use crate::model::choice;
 use crate::model::ids::TemplateId;
 use crate::model::json::JsonMap;
 use crate::node::Trait;
@@ -16,9 +17,24 @@ use crate::plan::{RequestedStep, check_template_steps};
 use crate::resource::{Resource, Spec};
 
 /// The purpose of a template.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    Display,
+    IntoStaticStr,
+    VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum TemplateKind {
     /// Deployments with the template's trait run its steps, ordered by priority.
     DeployTemplate,
@@ -27,19 +43,9 @@ pub enum TemplateKind {
 }
 
 impl TemplateKind {
-    /// The serialized name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::DeployTemplate => "deploy_template",
-            Self::Runbook => "runbook",
-        }
-    }
-}
-
-impl fmt::Display for TemplateKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
+        self.into_str()
     }
 }
 
@@ -47,10 +53,7 @@ impl FromStr for TemplateKind {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        [Self::DeployTemplate, Self::Runbook]
-            .into_iter()
-            .find(|it| it.as_str() == text)
-            .ok_or_else(|| Invalid::new("kind", text, "is neither deploy_template nor runbook"))
+        choice::named("kind", text)
     }
 }
 

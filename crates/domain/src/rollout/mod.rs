@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use imbl::{OrdSet, Vector};
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 use uuid::Uuid;
 
 use crate::model::ids::{NodeId, PlanId, RolloutId};
@@ -148,8 +149,9 @@ impl Standing {
 }
 
 /// An operation on a rollout. The names are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum RolloutVerb {
     /// Let the machines in flight finish, and start no others.
     Pause,
@@ -160,19 +162,15 @@ pub enum RolloutVerb {
 }
 
 impl RolloutVerb {
-    /// The serialized name.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Pause => "pause",
-            Self::Resume => "resume",
-            Self::Abort => "abort",
-        }
+        self.into_str()
     }
 }
 
 /// The progress of one machine in a rollout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Stage {
     /// The machine has not been started yet.
     Pending,
@@ -189,17 +187,9 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// The name in the API.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Deploying => "deploying",
-            Self::Checking => "checking",
-            Self::Succeeded => "succeeded",
-            Self::Failed => "failed",
-            Self::Skipped => "skipped",
-        }
+        self.into_str()
     }
 }
 

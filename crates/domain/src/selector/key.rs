@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 use crate::firmware::baseline::Drift;
 use crate::fitness::Availability;
@@ -25,61 +26,76 @@ pub enum NodeKey {
     Extra(String),
 }
 
-macro_rules! fields {
-    ($($variant:ident = $name:literal),+ $(,)?) => {
-        /// A field of a node that selectors can test.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-        #[cfg_attr(test, derive(schemars::JsonSchema))]
-        pub enum Field {
-            $(#[doc = concat!("`", $name, "`.")] #[serde(rename = $name)] $variant,)+
-        }
-
-        impl Field {
-            /// All fields.
-            pub const ALL: &[Self] = &[$(Self::$variant),+];
-
-            /// The field's name in a selector.
-            #[must_use]
-            pub const fn as_str(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $name,)+
-                }
-            }
-        }
-    };
-}
-
-fields! {
-    State = "state",
-    Name = "name",
-    Driver = "driver",
-    ResourceClass = "resource_class",
-    Trait = "trait",
-    ConductorGroup = "conductor_group",
-    Conductor = "conductor",
-    Owner = "owner",
-    Lessee = "lessee",
-    Shard = "shard",
-    ParentNode = "parent_node",
-    Chassis = "chassis",
-    Fault = "fault",
-    Health = "health",
-    Maintenance = "maintenance",
-    Protected = "protected",
-    Retired = "retired",
-    Allocated = "allocated",
-    Failed = "failed",
-    ObserveOnly = "observe_only",
-    Drift = "drift",
-    Alert = "alert",
-    Availability = "availability",
-    Tenant = "tenant",
-    Gpus = "gpus",
-    Allocation = "allocation",
-    Group = "group",
+/// A field of a node that selectors can test.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantArray,
+)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
+pub enum Field {
+    /// `state`.
+    State,
+    /// `name`.
+    Name,
+    /// `driver`.
+    Driver,
+    /// `resource_class`.
+    ResourceClass,
+    /// `trait`.
+    Trait,
+    /// `conductor_group`.
+    ConductorGroup,
+    /// `conductor`.
+    Conductor,
+    /// `owner`.
+    Owner,
+    /// `lessee`.
+    Lessee,
+    /// `shard`.
+    Shard,
+    /// `parent_node`.
+    ParentNode,
+    /// `chassis`.
+    Chassis,
+    /// `fault`.
+    Fault,
+    /// `health`.
+    Health,
+    /// `maintenance`.
+    Maintenance,
+    /// `protected`.
+    Protected,
+    /// `retired`.
+    Retired,
+    /// `allocated`.
+    Allocated,
+    /// `failed`.
+    Failed,
+    /// `observe_only`.
+    ObserveOnly,
+    /// `drift`.
+    Drift,
+    /// `alert`.
+    Alert,
+    /// `availability`.
+    Availability,
+    /// `tenant`.
+    Tenant,
+    /// `gpus`.
+    Gpus,
+    /// `allocation`.
+    Allocation,
+    /// `group`.
+    Group,
 }
 
 impl Field {
+    #[deprecated = "STRUM"]
+    pub const fn as_str(self) -> &'static str {
+        self.into_str()
+    }
+
     pub(super) const fn is_boolean(self) -> bool {
         matches!(
             self,
@@ -144,9 +160,9 @@ impl FromStr for NodeKey {
             }
             return Ok(Self::Extra(path.to_owned()));
         }
-        let found = Field::ALL.iter().find(|it| it.as_str() == text);
+        let found = Field::VARIANTS.iter().find(|it| it.as_str() == text);
         found.map(|it| Self::Field(*it)).ok_or_else(|| {
-            let names: Vec<_> = Field::ALL.iter().map(|it| it.as_str()).collect();
+            let names: Vec<_> = Field::VARIANTS.iter().map(|it| it.as_str()).collect();
             let reason = if text.parse::<Trait>().is_ok() {
                 format!("is a trait; write `trait={text}` or `trait!={text}`")
             } else {

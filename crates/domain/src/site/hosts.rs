@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 use super::{Site, Token};
 use crate::model::ids::Incarnation;
@@ -106,9 +107,12 @@ pub struct Issuer {
 }
 
 /// A credential that all hosts have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, IntoStaticStr,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Credential {
     /// The certificate authority.
     Authority,
@@ -178,20 +182,9 @@ impl Host {
 }
 
 impl Credential {
-    /// The name in the API.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Authority => "authority",
-            Self::Certificates => "certificates",
-            Self::SealingKey => "sealing_key",
-            Self::NatsLogin => "nats_login",
-            Self::ProxyLogin => "proxy_login",
-            Self::S3Secret => "s3_secret",
-            Self::BackupLogin => "backup_login",
-            Self::OidcSecret => "oidc_secret",
-            Self::OidcCa => "oidc_ca",
-        }
+        self.into_str()
     }
 
     /// The credential with this name.

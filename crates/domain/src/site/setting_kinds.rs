@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use strum::VariantArray;
+
 use super::grants::GrantKind;
 use super::network_settings::NetworkKind;
 use super::settings::{Definition, HELD, OFF, address_range};
@@ -151,7 +153,7 @@ pub(super) fn is_url(text: &str, schemes: &[&str]) -> bool {
 }
 
 fn deploy_interfaces() -> String {
-    Vec::from_iter(DeployInterface::ALL.iter().map(|it| it.as_str())).join(", ")
+    Vec::from_iter(DeployInterface::VARIANTS.iter().map(|it| it.as_str())).join(", ")
 }
 
 fn is_bucket(url: &str) -> bool {

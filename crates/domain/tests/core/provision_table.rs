@@ -5,6 +5,7 @@ use std::fmt::Write;
 use std::path::Path;
 
 use bessemer_domain::node::{ProvisionState, TRANSITIONS, Trigger, Verb};
+use strum::VariantArray;
 
 use crate::generated::assert_stored;
 
@@ -27,7 +28,7 @@ A user starts some transitions with a command, such as `bessemer node deploy`. T
 ";
 
 fn table() -> String {
-    let verbs = Verb::ALL.iter().copied().map(Trigger::Verb);
+    let verbs = Verb::VARIANTS.iter().copied().map(Trigger::Verb);
     let outcomes = [
         Trigger::Done,
         Trigger::Fail,
@@ -41,7 +42,7 @@ fn table() -> String {
     ];
     let triggers: Vec<_> = verbs.chain(outcomes).collect();
     let mut table = String::new();
-    for state in ProvisionState::ALL {
+    for state in ProvisionState::VARIANTS {
         for trigger in &triggers {
             let to = state.after(*trigger).map_or("-", ProvisionState::as_str);
             table.push_str(&format!("{:14} | {:8} | {to}\n", state.as_str(), trigger.to_string()));
@@ -60,7 +61,7 @@ fn page() -> String {
     page.push_str(
         "```\n\n| state | on its way to | operations | moves by itself |\n|---|---|---|---|\n",
     );
-    for state in ProvisionState::ALL {
+    for state in ProvisionState::VARIANTS {
         let rows = TRANSITIONS.iter().filter(|row| row.from == *state);
         let (verbs, outcomes): (Vec<_>, Vec<_>) =
             rows.partition(|row| matches!(row.trigger, Trigger::Verb(_)));

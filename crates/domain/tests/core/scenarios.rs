@@ -28,6 +28,7 @@ use bessemer_domain::resource::chassis::ChassisSpec;
 use bessemer_domain::resource::volume::VolumeConnectorSpec;
 use bessemer_domain::rollout::{HealthCheckKind, RolloutOptions, RolloutSpec, RolloutVerb};
 use serde_json::json;
+use strum::VariantArray;
 use uuid::Uuid;
 
 use crate::inspection::big;
@@ -395,7 +396,7 @@ fn firmware_scenario() -> World {
     world.expect(CommandBody::UpdatePort { port, expected_version: Some(1), changes });
     world.verb(Action::Manage).unwrap();
     world.settle();
-    for device in BootOnce::ALL {
+    for device in BootOnce::VARIANTS {
         world.expect(CommandBody::from(Order::new(
             node_id(),
             Action::Power {

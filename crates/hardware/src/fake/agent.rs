@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio_util::sync::CancellationToken;
 
@@ -75,21 +76,17 @@ impl InProcessAgents {
         let cancel = CancellationToken::new();
         let machine = boot.state_dir.clone();
         let task = tokio::spawn((self.run)(boot, cancel.clone()));
-        self.lock().insert(machine, Running { cancel, task });
+        self.running.lock().insert(machine, Running { cancel, task });
     }
 
     async fn stop(&self, boot: &AgentBoot) {
-        let running = self.lock().remove(&boot.state_dir);
+        let running = self.running.lock().remove(&boot.state_dir);
         if let Some(Running { cancel, task }) = running {
             cancel.cancel();
             task.abort();
             // An aborted task returns an error; either way it has ended.
             task.await.ok();
         }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<PathBuf, Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

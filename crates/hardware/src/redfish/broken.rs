@@ -1,8 +1,9 @@
 //! Optional resources that a BMC links to, and fails to serve.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use reqwest::StatusCode;
 
 use super::answer::Answer;
@@ -36,7 +37,7 @@ impl Broken {
             }
             if retries == 0 {
                 let error = format!("{}: {}", answer.request.line, answer.status);
-                self.0.lock().unwrap_or_else(PoisonError::into_inner).push(error);
+                self.0.lock().push(error);
                 return Ok(None);
             }
             retries -= 1;
@@ -45,6 +46,6 @@ impl Broken {
     }
 
     pub(super) fn errors(&self) -> Vec<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }

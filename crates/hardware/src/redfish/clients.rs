@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_runtime::tls::{pinning, trusting, trusting_system};
+use parking_lot::Mutex;
 use reqwest::Client;
 use reqwest::redirect::Policy;
 use serde_json::{Map, Value};
@@ -57,7 +58,7 @@ pub(super) struct Clients(Arc<Mutex<HashMap<(Trust, Timeouts), Client>>>);
 
 impl Clients {
     pub(super) fn get(&self, trust: &Trust, timeouts: Timeouts) -> Result<Client, HardwareError> {
-        let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.0.lock();
         let key = (trust.clone(), timeouts);
         if let Some(client) = clients.get(&key) {
             return Ok(client.clone());

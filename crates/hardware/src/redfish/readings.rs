@@ -1,9 +1,10 @@
 //! The latest readings of a [`Scope`](crate::Scope).
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::resource::Resource;
@@ -23,32 +24,28 @@ pub(crate) struct Readings(Arc<Mutex<Latest>>);
 
 impl Readings {
     pub(crate) fn clear(&self) {
-        self.lock().resources.clear();
+        self.0.lock().resources.clear();
     }
 
     /// Drops the readings if there was a pause. Called before each request and each use.
     pub(super) fn expire(&self) {
-        let mut latest = self.lock();
+        let mut latest = self.0.lock();
         if latest.active_at.is_some_and(|at| at.elapsed() > PAUSE_MAX) {
             latest.resources.clear();
         }
     }
 
     pub(super) fn note_response(&self) {
-        self.lock().active_at = Some(Instant::now());
+        self.0.lock().active_at = Some(Instant::now());
     }
 
     pub(super) fn get(&self, address: String, path: &str) -> Option<Resource> {
         self.expire();
-        self.lock().resources.get(&(address, path.to_owned())).cloned()
+        self.0.lock().resources.get(&(address, path.to_owned())).cloned()
     }
 
     pub(super) fn keep(&self, resource: &Resource) {
         let key = (resource.request.address.clone(), resource.path.clone());
-        self.lock().resources.insert(key, resource.clone());
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Latest> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().resources.insert(key, resource.clone());
     }
 }

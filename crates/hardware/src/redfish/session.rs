@@ -3,10 +3,11 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use reqwest::header::HeaderName;
 use reqwest::{Method, StatusCode};
 use serde_json::json;
@@ -70,8 +71,8 @@ impl Session {
 pub(super) struct Sessions(Arc<Mutex<HashMap<Key, Session>>>);
 
 impl Sessions {
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Key, Session>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, HashMap<Key, Session>> {
+        self.0.lock()
     }
 
     /// Ends the sessions that were not used for `idle`.

@@ -2,9 +2,9 @@
 //!
 //! Like a logger, it is global, so that no client can be left out. It is off until [`start`].
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use reqwest::{Method, Url};
 use serde_json::Value;
 
@@ -48,7 +48,7 @@ impl Entry {
 }
 
 fn lock() -> MutexGuard<'static, Option<Vec<Entry>>> {
-    ENTRIES.lock().unwrap_or_else(PoisonError::into_inner)
+    ENTRIES.lock()
 }
 
 /// Starts the record. It grows until the process ends.

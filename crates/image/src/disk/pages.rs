@@ -1,7 +1,9 @@
 //! On-demand paging of an image's tables.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::DiskFault;
 use super::layout::read;
@@ -44,7 +46,7 @@ impl Pages {
         bytes: u64,
     ) -> Result<Arc<[u8]>, DiskFault> {
         {
-            let cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+            let cache = self.cache.lock();
             // Search from the back: the newest pages are the likeliest hits.
             let cached = cache.iter().rev().find(|(cached, _)| *cached == offset_bytes);
             if let Some((_, page)) = cached {
@@ -56,7 +58,7 @@ impl Pages {
         read(source, self.what, offset_bytes, &mut page)?;
         let page: Arc<[u8]> = page.into();
         let limit = (CACHE_BYTES / self.page_bytes).clamp(CACHE_MIN_PAGES, CACHE_MAX_PAGES);
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.cache.lock();
         if cache.len() as u64 >= limit {
             cache.pop_front();
         }

@@ -2,7 +2,8 @@
 
 use std::error::Error;
 use std::io::{self, Read};
-use std::sync::{Condvar, Mutex, PoisonError};
+
+use parking_lot::{Condvar, Mutex};
 
 /// The result of reading from a [`RawSource`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -81,12 +82,11 @@ impl<R: Read + Send> RawSource for SequentialSource<R> {
     }
 
     fn read(&self, offset_bytes: u64, into: &mut [u8]) -> Result<RawBytes, io::Error> {
-        let stream = self.stream.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stream = self.stream.lock();
         let is_before = |stream: &mut Stream<R>| {
             stream.state == StreamState::Open && stream.position_bytes < offset_bytes
         };
-        let mut stream =
-            self.advanced.wait_while(stream, is_before).unwrap_or_else(PoisonError::into_inner);
+        self.advanced.wait_while(&mut stream, is_before);
         if stream.state == StreamState::Ended && stream.position_bytes <= offset_bytes {
             return Ok(RawBytes::End { bytes: 0 });
         }

@@ -7,6 +7,7 @@ use bessemer_image::disk::Disk;
 use bessemer_image::format::DiskFormat;
 use bessemer_image::pack::RawSource;
 use proptest::prelude::*;
+use strum::VariantArray;
 
 use crate::sample::{LIMIT_BYTES, MIB, Sample};
 
@@ -68,7 +69,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_never_panic(
-        format in prop::sample::select(DiskFormat::ALL.to_vec()),
+        format in prop::sample::select(DiskFormat::VARIANTS.to_vec()),
         mark in prop::sample::select(vec![
             b"QFI\xfb\0\0\0\x03".as_slice(), b"KDMV", b"conectix", b"vhdxfile", b"",
         ]),

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::disk::{Disk, DiskFile};
 use super::wal::{Sizes, Wal, Writer};
@@ -53,8 +55,8 @@ impl Content {
 }
 
 impl FailingDisk {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Content> {
-        self.0.lock().unwrap()
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Content> {
+        self.0.lock()
     }
 
     /// The disk's content after a power failure.
@@ -201,7 +203,7 @@ fn use_log(wal: &Wal, writer: &mut Writer, expected: &mut Expected, seed: u64) -
     let ok = Arc::new(Mutex::new(true));
     let on_flush = || {
         let ok = Arc::clone(&ok);
-        Box::new(move |outcome: io::Result<()>| *ok.lock().unwrap() &= outcome.is_ok())
+        Box::new(move |outcome: io::Result<()>| *ok.lock() &= outcome.is_ok())
     };
     let mut term = expected.asked_vote;
     for _ in 0..40 {
@@ -241,7 +243,7 @@ fn use_log(wal: &Wal, writer: &mut Writer, expected: &mut Expected, seed: u64) -
         }
         if random.bool() {
             writer.flush();
-            if !*ok.lock().unwrap() {
+            if !*ok.lock() {
                 return Err(io::Error::other("not acknowledged"));
             }
             // Any call after a failed flush returns the error.
@@ -404,7 +406,7 @@ fn full_disk_fails_all_later_writes() {
     let append = |index| {
         let outcomes = Arc::clone(&outcomes);
         let on_flush = Box::new(move |outcome: io::Result<()>| {
-            outcomes.lock().unwrap().push(outcome.map_err(|error| error.kind()));
+            outcomes.lock().push(outcome.map_err(|error| error.kind()));
         });
         wal.append([entry(1, index, &[1; 300])].into_iter(), on_flush)
     };
@@ -417,7 +419,7 @@ fn full_disk_fails_all_later_writes() {
     disk.lock().room_bytes = None;
     assert_eq!(append(4).unwrap_err().kind(), io::ErrorKind::StorageFull);
     let full = Err(io::ErrorKind::StorageFull);
-    assert_eq!(*outcomes.lock().unwrap(), [Ok(()), full, full]);
+    assert_eq!(*outcomes.lock(), [Ok(()), full, full]);
     // With free space, a restart resumes after the last acknowledged entry.
     let (wal, _) = open(&disk.after_kill(), "again");
     assert_eq!(wal.look(|index| index.last()), Some(id(1, 1)));
@@ -443,11 +445,11 @@ fn dropping_writer_fails_pending_writes() {
     let outcomes = Arc::new(Mutex::new(Vec::new()));
     let on_flush = {
         let outcomes = Arc::clone(&outcomes);
-        Box::new(move |outcome: io::Result<()>| outcomes.lock().unwrap().push(outcome.is_ok()))
+        Box::new(move |outcome: io::Result<()>| outcomes.lock().push(outcome.is_ok()))
     };
     wal.append([entry(1, 1, b"never written")].into_iter(), on_flush).unwrap();
     drop(writer);
-    assert_eq!(*outcomes.lock().unwrap(), [false]);
+    assert_eq!(*outcomes.lock(), [false]);
     let refused = wal.vote(Vote::new(1, MemberId(1)), Box::new(|_| {})).unwrap_err();
     assert!(refused.to_string().contains("the writer has stopped"), "{refused}");
 }

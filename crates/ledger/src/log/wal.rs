@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::disk::Disk;
 use super::end_mark::{EndMark, Position};
@@ -126,9 +128,8 @@ impl Wal {
         Ok((Arc::clone(&wal), Writer { wal, current, mark: None }))
     }
 
-    /// Ignores poisoning: a panic leaves only complete records.
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Reads the index under the lock.
@@ -314,17 +315,13 @@ impl Writer {
     /// Writes batches until the log is closed.
     pub(super) fn run(mut self) {
         loop {
-            let (wake, state) = (&self.wal.wake, self.wal.lock());
+            let (wake, mut state) = (&self.wal.wake, self.wal.lock());
             // Check both flags: the previous flush may have cleared the request that `close` made.
             let is_idle = |state: &mut State| !state.is_wanted && !state.is_closing;
-            let mut state = match self.mark.as_ref().and_then(EndMark::sync_due_in) {
-                Some(timeout) => {
-                    wake.wait_timeout_while(state, timeout, is_idle)
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .0
-                }
-                None => wake.wait_while(state, is_idle).unwrap_or_else(PoisonError::into_inner),
-            };
+            match self.mark.as_ref().and_then(EndMark::sync_due_in) {
+                Some(timeout) => _ = wake.wait_while_for(&mut state, is_idle, timeout),
+                None => wake.wait_while(&mut state, is_idle),
+            }
             let (has_work, is_closing) = (!is_idle(&mut state), state.is_closing);
             drop(state);
             if has_work {

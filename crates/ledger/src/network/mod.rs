@@ -10,12 +10,13 @@ mod send_snapshot;
 mod service;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_proto::raft::v1 as pb;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use openraft::RaftNetworkFactory;
+use parking_lot::Mutex;
 use pb::raft_service_client::RaftServiceClient;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -102,7 +103,7 @@ impl Clients {
     }
 
     pub(crate) fn client(&self, id: MemberId, address: &str) -> Result<Client, BadAddress> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         let key = (id, address.to_owned());
         if let Some(client) = clients.get(&key) {
             return Ok(client.clone());

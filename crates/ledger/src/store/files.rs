@@ -15,10 +15,11 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bessemer_domain::Revision;
 use bytes::{Buf, BufMut};
+use parking_lot::Mutex;
 
 const MAGIC: &[u8; 8] = b"BSMREVT1";
 const HEADER_BYTES: usize = 20;
@@ -136,14 +137,9 @@ impl Files {
         Ok(Self { dir, file_bytes, open: Mutex::new(Open { names, ..Open::default() }) })
     }
 
-    /// Ignores poisoning: names and offsets are updated only after their I/O has succeeded.
-    fn lock(&self) -> MutexGuard<'_, Open> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The first revision of each file.
     pub(super) fn names(&self) -> BTreeSet<Revision> {
-        self.lock().names.clone()
+        self.open.lock().names.clone()
     }
 
     fn path(&self, file: Revision) -> PathBuf {
@@ -153,7 +149,8 @@ impl Files {
     /// Appends blocks to a single file. Allows one writer, and concurrent readers.
     pub(super) fn append(&self, blocks: &[Block]) -> io::Result<Vec<Location>> {
         let Some(first) = blocks.first() else { return Ok(Vec::new()) };
-        let newest = self.lock().newest.clone().filter(|newest| newest.end_bytes < self.file_bytes);
+        let newest =
+            self.open.lock().newest.clone().filter(|newest| newest.end_bytes < self.file_bytes);
         let Newest { name, file, end_bytes } = match newest {
             Some(newest) => newest,
             None => self.begin(first.first)?,
@@ -173,7 +170,7 @@ impl Files {
         }
         file.write_all_at(&bytes, end_bytes)?;
         let end_bytes = end_bytes + bytes.len() as u64;
-        self.lock().newest = Some(Newest { name, file, end_bytes });
+        self.open.lock().newest = Some(Newest { name, file, end_bytes });
         Ok(locations)
     }
 
@@ -181,7 +178,7 @@ impl Files {
     fn begin(&self, name: Revision) -> io::Result<Newest> {
         self.sync()?;
         let file = self.create(name)?;
-        self.lock().names.insert(name);
+        self.open.lock().names.insert(name);
         Ok(Newest { name, file, end_bytes: MAGIC.len() as u64 })
     }
 
@@ -209,7 +206,7 @@ impl Files {
     }
 
     fn file(&self, name: Revision) -> io::Result<Arc<File>> {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         if let Some((read, file)) = &open.read
             && *read == name
         {
@@ -272,7 +269,7 @@ impl Files {
 
     /// Truncates the history after the block at `last`. `None` removes all blocks.
     pub(super) fn end_at(&self, last: Option<Location>) -> io::Result<()> {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         let later = last.map_or(Bound::Unbounded, |last| Bound::Excluded(last.file));
         self.remove(&mut open, (later, Bound::Unbounded))?;
         open.newest = None;
@@ -287,7 +284,7 @@ impl Files {
 
     /// Removes the files that begin with `upto` or before it.
     pub(super) fn remove_upto(&self, upto: Revision) -> io::Result<()> {
-        self.remove(&mut self.lock(), ..=upto)
+        self.remove(&mut self.open.lock(), ..=upto)
     }
 
     fn remove(&self, open: &mut Open, files: impl RangeBounds<Revision>) -> io::Result<()> {
@@ -303,7 +300,7 @@ impl Files {
 
     /// Returns when everything written so far is on the disk.
     pub(super) fn sync(&self) -> io::Result<()> {
-        let newest = self.lock().newest.clone();
+        let newest = self.open.lock().newest.clone();
         newest.map_or(Ok(()), |newest| newest.file.sync_data())
     }
 }

@@ -4,10 +4,10 @@
 //! store opens, and truncated at a torn write. Log replay regenerates the rest.
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::{Revision, Subject, Tip};
+use parking_lot::{Mutex, RwLock};
 use serde::Deserialize;
 
 use super::files::{Files, Found, Location};
@@ -139,7 +139,7 @@ impl History {
     /// Rebuilds the in-memory part of the subject index.
     fn gather(&self, dropped: Revision) -> Result<(), StoreError> {
         let (mut after, tip) = (self.tree.indexed()?.max(dropped), self.tip()?.revision);
-        let mut gathered = self.gathered_mut();
+        let mut gathered = self.gathered.write();
         gathered.begin_after(after);
         while after < tip {
             let events = self.events(after, tip, usize::MAX)?;
@@ -154,15 +154,6 @@ impl History {
             }
         }
         Ok(())
-    }
-
-    /// Ignores poisoning: a panic leaves no partial entry.
-    fn gathered(&self) -> RwLockReadGuard<'_, IndexBuffer> {
-        self.gathered.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn gathered_mut(&self) -> RwLockWriteGuard<'_, IndexBuffer> {
-        self.gathered.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The latest event, even if retention has dropped it.
@@ -180,7 +171,7 @@ impl History {
         let locations = self.files.append(&blocks);
         let locations = locations.map_err(|error| self.tree.io("cannot write events", &error))?;
         self.tree.put_locations(blocks.iter().map(|block| block.first).zip(locations))?;
-        let mut gathered = self.gathered_mut();
+        let mut gathered = self.gathered.write();
         let mut last = Revision(0);
         for NewEvent { subject, sequence, stored } in events {
             gathered.note(subject, *sequence, stored.revision);
@@ -189,15 +180,15 @@ impl History {
         let is_full = gathered.is_full();
         drop(gathered);
         if is_full {
-            self.tree.put_runs(&self.gathered(), last)?;
-            *self.gathered_mut() = IndexBuffer::default();
+            self.tree.put_runs(&self.gathered.read(), last)?;
+            *self.gathered.write() = IndexBuffer::default();
         }
         Ok(())
     }
 
     /// Reads one event. Fails if it is missing.
     pub(super) fn event(&self, revision: Revision) -> Result<StoredEvent, StoreError> {
-        let unpacked = || self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
+        let unpacked = || self.unpacked.lock();
         let among = |events: &[StoredEvent]| {
             events.iter().find(|event| event.revision == revision).cloned()
         };
@@ -248,7 +239,7 @@ impl History {
     ) -> Result<Vec<(u64, Revision)>, StoreError> {
         // Read the buffer before the tree: a concurrent flush then yields duplicates, which are
         // skipped, and no gap.
-        let gathered = self.gathered().of(subject).cloned();
+        let gathered = self.gathered.read().of(subject).cloned();
         let (mut next, mut found) = (sequence, Vec::new());
         for run in self.tree.runs(subject, sequence).chain(gathered.map(Ok)) {
             if found.len() >= limit {
@@ -272,7 +263,7 @@ impl History {
 
     /// Removes the files that start at or before `upto`, and their index entries.
     pub(super) fn remove_upto(&self, upto: Revision) -> Result<(), StoreError> {
-        self.gathered_mut().forget_upto(upto);
+        self.gathered.write().forget_upto(upto);
         self.tree.remove_locations(Revision(0)..=upto)?;
         self.files.remove_upto(upto).map_err(|error| self.tree.io("cannot remove events", &error))
     }

@@ -21,12 +21,13 @@ mod tree;
 
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bessemer_domain::{EventHash, Revision, SealedEvent, Subject, Tip};
 use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
 
 use self::directory::Released;
 
@@ -196,7 +197,7 @@ impl Store {
         &self,
         events: impl IntoIterator<Item = SealedEvent>,
     ) -> Result<(), StoreError> {
-        let mut arena = self.adding.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut arena = self.adding.lock();
         let mut newest = self.tip().revision;
         let mut events = events.into_iter().peekable();
         let known = std::iter::from_fn(|| events.next_if(|event| event.record.revision <= newest));

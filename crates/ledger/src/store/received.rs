@@ -1,7 +1,5 @@
 //! Events that another member sends, ahead of a snapshot.
 
-use std::sync::PoisonError;
-
 use bessemer_domain::{EventRecord, Revision, SealedEvent, Tip};
 
 use super::{Store, StoredEvent};
@@ -11,8 +9,8 @@ impl Store {
     /// Restarts the history after `dropped`, where the sender's retained history begins, and drops
     /// the older local events. A no-op if this store has already reached that revision.
     pub(crate) fn skip_to(&self, dropped: Tip) -> Result<(), StoreError> {
-        let _adopting = self.adopting.lock().unwrap_or_else(PoisonError::into_inner);
-        let _adding = self.adding.lock().unwrap_or_else(PoisonError::into_inner);
+        let _adopting = self.adopting.lock();
+        let _adding = self.adding.lock();
         if self.tip().revision >= dropped.revision {
             return Ok(());
         }

@@ -3,11 +3,11 @@
 //! It lets commands be applied, and up-to-date watchers be served, without disk I/O.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::{Revision, SealedEvent, Subject, Tip};
 use bytes::BytesMut;
+use parking_lot::{Condvar, Mutex};
 
 use super::{READ_BYTES_MAX, StoredEvent};
 use crate::StoreError;
@@ -94,41 +94,27 @@ impl Recent {
         Self { inner: Mutex::new(inner), changed: Condvar::new() }
     }
 
-    /// Ignores poisoning: every update completes before anything can panic.
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn wait_while<'a>(
-        &self,
-        inner: MutexGuard<'a, Inner>,
-        condition: impl Fn(&Inner) -> bool,
-    ) -> MutexGuard<'a, Inner> {
-        self.changed
-            .wait_while(inner, |inner| condition(inner))
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The newest event.
     pub(super) fn tip(&self) -> Tip {
-        self.lock().newest
+        self.inner.lock().newest
     }
 
     /// The disk has everything up to this one.
     pub(super) fn written(&self) -> Revision {
-        self.lock().written
+        self.inner.lock().written
     }
 
     /// Blocks while the backlog of unwritten events is over its limit.
     pub(super) fn wait_for_room(&self) -> Result<(), StoreError> {
         let is_full = |inner: &Inner| inner.unwritten_bytes > UNWRITTEN_BYTES_MAX;
-        let inner = self.wait_while(self.lock(), |inner| is_full(inner) && inner.failure.is_none());
+        let mut inner = self.inner.lock();
+        self.changed.wait_while(&mut inner, |inner| is_full(inner) && inner.failure.is_none());
         inner.failure.clone().map_or(Ok(()), Err)
     }
 
     /// Adds events that follow the newest one.
     pub(super) fn push(&self, events: Vec<NewEvent>) -> Result<(), StoreError> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some(failure) = &inner.failure {
             return Err(failure.clone());
         }
@@ -154,19 +140,14 @@ impl Recent {
             |inner: &mut Inner| inner.written == inner.newest.revision && !inner.is_closed;
         let timeout =
             deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(Instant::now()));
-        let (inner, waited) = self
-            .changed
-            .wait_timeout_while(self.lock(), timeout, is_idle)
-            .unwrap_or_else(PoisonError::into_inner);
-        if waited.timed_out() {
+        let mut inner = self.inner.lock();
+        if self.changed.wait_while_for(&mut inner, is_idle, timeout).timed_out() {
             return Some(Vec::new());
         }
-        let (inner, _) = self
-            .changed
-            .wait_timeout_while(inner, GATHERING, |inner| {
-                inner.unwritten_bytes < GATHERED_BYTES && !inner.is_urgent && !inner.is_closed
-            })
-            .unwrap_or_else(PoisonError::into_inner);
+        let is_gathering = |inner: &mut Inner| {
+            inner.unwritten_bytes < GATHERED_BYTES && !inner.is_urgent && !inner.is_closed
+        };
+        self.changed.wait_while_for(&mut inner, is_gathering, GATHERING);
         let start = inner.position_after(inner.written)?;
         let events: Vec<_> =
             inner.events.range(start..).take(WRITTEN_AT_ONCE_MAX).cloned().collect();
@@ -175,7 +156,7 @@ impl Recent {
 
     /// Marks events as written, and evicts old ones.
     pub(super) fn wrote(&self, events: &[NewEvent]) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let Some(last) = events.last() else { return };
         inner.written = last.stored.revision;
         inner.is_urgent &= inner.written < inner.newest.revision;
@@ -198,26 +179,26 @@ impl Recent {
 
     /// Records a write failure. All later writes return the first one.
     pub(super) fn fail(&self, failure: StoreError) {
-        self.lock().failure.get_or_insert(failure);
+        self.inner.lock().failure.get_or_insert(failure);
         self.changed.notify_all();
     }
 
     /// Blocks until all currently buffered events are written.
     pub(super) fn all_written(&self) -> Result<(), StoreError> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let newest = inner.newest.revision;
         if inner.written < newest {
             inner.is_urgent = true;
             self.changed.notify_all();
         }
-        let inner =
-            self.wait_while(inner, |inner| inner.written < newest && inner.failure.is_none());
+        self.changed
+            .wait_while(&mut inner, |inner| inner.written < newest && inner.failure.is_none());
         inner.failure.clone().map_or(Ok(()), Err)
     }
 
     /// Clears the buffer, which must be fully written, and continues after `later`.
     pub(super) fn skip_to(&self, later: Tip) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.events.clear();
         inner.kept_bytes = 0;
         (inner.newest, inner.written) = (later, later.revision);
@@ -225,7 +206,7 @@ impl Recent {
 
     /// Lets the writer exit once the buffer is drained.
     pub(super) fn close(&self) {
-        self.lock().is_closed = true;
+        self.inner.lock().is_closed = true;
         self.changed.notify_all();
     }
 
@@ -236,7 +217,7 @@ impl Recent {
         upto: Revision,
         limit: usize,
     ) -> Option<Vec<StoredEvent>> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let start = inner.position_after(after)?;
         let mut bytes = 0;
         let events = inner.events.range(start..).map(|event| &event.stored).take(limit);
@@ -256,7 +237,7 @@ impl Recent {
         sequence: u64,
         upto: Revision,
     ) -> Vec<(u64, Revision)> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let Some(start) = inner.position_after(inner.written) else { return Vec::new() };
         let wanted = inner.events.range(start..).filter(|event| {
             event.subject == *subject && event.sequence > sequence && event.stored.revision <= upto

@@ -1,9 +1,8 @@
 //! Event retention. The oldest events are deleted as whole files. The revision and hash of the last
 //! dropped event remain, so that the rest of the chain can be verified.
 
-use std::sync::{PoisonError, RwLockReadGuard};
-
 use bessemer_domain::{EventRecord, Timestamp, Tip};
+use parking_lot::RwLockReadGuard;
 
 use super::Store;
 use super::checkpoint::Checkpoint;
@@ -17,13 +16,13 @@ impl Store {
 
     /// As [`Self::dropped`], and blocks retention while the guard is held.
     pub(super) fn hold(&self) -> RwLockReadGuard<'_, Tip> {
-        self.dropped.read().unwrap_or_else(PoisonError::into_inner)
+        self.dropped.read()
     }
 
     /// Deletes the oldest files whose events all precede `before` and are covered by the latest
     /// snapshot, but never the newest file. Reads and appends continue meanwhile.
     pub(crate) fn drop_events(&self, before: Timestamp) -> Result<(), StoreError> {
-        let _adopting = self.adopting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _adopting = self.adopting.lock();
         let Some(snapshot) = self.snapshot()? else { return Ok(()) };
         let mut dropped = None;
         for last in self.history.ends_of_files() {
@@ -55,7 +54,7 @@ impl Store {
         Checkpoint { dropped, ..Checkpoint::of(self.tree())? }.write(self.tree())?;
         self.tree().set_dropped(dropped)?;
         // From here on, no reader accesses older events.
-        *self.dropped.write().unwrap_or_else(PoisonError::into_inner) = dropped;
+        *self.dropped.write() = dropped;
         self.history.remove_upto(dropped.revision)?;
         self.tree().remove_runs(dropped.revision)
     }

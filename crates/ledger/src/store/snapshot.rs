@@ -6,7 +6,6 @@
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Seek, Write};
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
 
 use bessemer_domain::migrate::Reader;
 use bessemer_domain::{State, Tip};
@@ -170,7 +169,7 @@ impl Store {
     /// there already, that one stays and is returned.
     fn adopt(&self, from: &Path, record: SnapshotRecord) -> Result<SnapshotFile, StoreError> {
         let tree = self.tree();
-        let _adopting = self.adopting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _adopting = self.adopting.lock();
         let before = self.snapshot()?;
         if let Some(newer) = before
             .as_ref()

@@ -1,8 +1,9 @@
 //! A value from a key file that a rotation may replace while the program runs.
 
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -22,7 +23,7 @@ impl<T: Clone> Reloaded<T> {
 
     /// The current value.
     pub fn get(&self) -> T {
-        let (read_at, value) = &mut *self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let (read_at, value) = &mut *self.held.lock();
         if read_at.elapsed() >= RELOAD_INTERVAL {
             *read_at = Instant::now();
             let bytes = crate::text::read_bytes(&self.path).ok();
@@ -44,7 +45,7 @@ mod tests {
         let key = Reloaded::new(file.path().to_owned(), b'a', |bytes| bytes.first().copied());
         for (content, expected) in [("b\n", b'b'), ("\n", b'b')] {
             std::fs::write(file.path(), content).unwrap();
-            key.held.lock().unwrap().0 -= RELOAD_INTERVAL;
+            key.held.lock().0 -= RELOAD_INTERVAL;
             assert_eq!(key.get(), expected);
         }
     }

@@ -1,8 +1,8 @@
 //! The collector that receives this process's spans. The site can change it at run time.
 
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use opentelemetry::{Context, KeyValue};
@@ -12,6 +12,7 @@ use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, Span, SpanData, SpanProcessor,
 };
+use parking_lot::RwLock;
 
 use super::TelemetryError;
 
@@ -75,10 +76,7 @@ impl Collector {
             Ok(Connection { endpoint: endpoint.to_owned(), own, relayed: OnceLock::new() })
         };
         let next = wanted.map(open).transpose()?;
-        let previous = std::mem::replace(
-            &mut *self.current.write().unwrap_or_else(PoisonError::into_inner),
-            next,
-        );
+        let previous = std::mem::replace(&mut *self.current.write(), next);
         self.is_enabled.store(wanted.is_some(), Ordering::Relaxed);
         tracing::callsite::rebuild_interest_cache();
         if let Some(previous) = previous {
@@ -121,7 +119,7 @@ impl Collector {
     }
 
     fn with<T>(&self, act: impl FnOnce(&Connection) -> T) -> Option<T> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(act)
+        self.current.read().as_ref().map(act)
     }
 }
 

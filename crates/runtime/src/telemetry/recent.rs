@@ -2,8 +2,10 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Instant;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Two full buffers fit into one message to a conductor.
 const BYTES_MAX: usize = 256 * 1024;
@@ -58,7 +60,7 @@ pub fn take_recent() -> Vec<(Instant, String)> {
 }
 
 fn copy() -> Option<MutexGuard<'static, RecentLines>> {
-    Some(COPY.get()?.lock().unwrap_or_else(PoisonError::into_inner))
+    Some(COPY.get()?.lock())
 }
 
 pub(super) fn is_kept() -> bool {

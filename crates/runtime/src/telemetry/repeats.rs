@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 use std::fmt::{self, Write};
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
@@ -67,7 +67,7 @@ where
                 key.extend(span.extensions().get::<FormattedFields<N>>().map(|it| it.as_str()));
             }
         }
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         writer.write_str(&failures.output(key, line, Instant::now()))
     }
 }

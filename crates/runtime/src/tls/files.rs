@@ -4,9 +4,10 @@ use std::fmt;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::Mutex;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -145,7 +146,7 @@ impl Files {
 
     /// The current credentials, reloaded if due.
     pub(super) fn now(&self) -> Arc<Credentials> {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.held.lock();
         if held.checked_at.elapsed() >= RELOAD_INTERVAL {
             held.checked_at = Instant::now();
             self.reload(&mut held);

@@ -26,9 +26,6 @@ fn usual() -> Value {
 
 impl RedfishBmc {
     /// Adds the firmware resources. They are optional, so that large fleets can omit them.
-    ///
-    /// # Panics
-    /// When the service's lock is poisoned.
     pub fn has_firmware(&self) {
         let bios = json!({
             "Attributes": usual(),

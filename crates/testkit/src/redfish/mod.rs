@@ -11,7 +11,7 @@ mod service;
 mod shape;
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -20,6 +20,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::response::Response;
 use axum::serve::IncomingStream;
 use http::StatusCode;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
@@ -117,11 +118,8 @@ impl RedfishSimulator {
 
 impl RedfishBmc {
     /// Locks the BMC's state.
-    ///
-    /// # Panics
-    /// When the lock is poisoned.
     pub fn service(&self) -> MutexGuard<'_, Service> {
-        self.service.lock().expect("nothing panics in a service")
+        self.service.lock()
     }
 
     /// Replaces or adds a property, by JSON pointer; `null` removes it.

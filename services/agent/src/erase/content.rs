@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use bessemer_domain::disk::erasure::{Level, Medium, Outcome};
 use bessemer_image::partition::Extent;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
@@ -176,19 +176,17 @@ impl Checkpoint {
     }
 
     fn of_disk(&self, disk: &OpenDisk) -> u64 {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         let left = known.left_bytes.get(&disk.name()).copied();
         left.map_or_else(|| disk.size_bytes(), |left| left.min(disk.size_bytes()))
     }
 
     fn note(&self, disk: &OpenDisk, left_bytes: u64) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         known.left_bytes.insert(disk.name(), left_bytes);
-        let next = self.path.with_extension("next");
         let written = serde_json::to_vec(&*known)
             .map_err(io::Error::from)
-            .and_then(|bytes| std::fs::write(&next, bytes))
-            .and_then(|()| std::fs::rename(&next, &self.path));
+            .and_then(|bytes| bessemer_runtime::private_file::replace(&self.path, &bytes));
         if let Err(error) = written {
             let path = self.path.display();
             tracing::warn!(%path, %error, "a restarted agent will start from the beginning");

@@ -3,11 +3,11 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bessemer_image::ReadAt;
 use bessemer_image::digest::{Digest, Hasher};
 use blake3::Hash;
+use parking_lot::Mutex;
 use reqwest::header::HeaderValue;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -134,13 +134,9 @@ impl RangedImage {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Reading> {
-        self.reading.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes the error if the network or the origin caused the failure.
     pub(super) fn failure(&self) -> Option<TaskError> {
-        self.lock().failure.take()
+        self.reading.lock().failure.take()
     }
 
     /// Fetches a block, retrying as needed.
@@ -204,7 +200,7 @@ impl ReadAt for RangedImage {
         if end.is_none_or(|end| end > self.blocks.image_bytes) {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let mut reading = self.lock();
+        let mut reading = self.reading.lock();
         let mut filled = 0;
         while filled < into.len() {
             let at = offset_bytes + filled as u64;

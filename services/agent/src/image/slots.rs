@@ -1,9 +1,10 @@
 //! Frame buffers that bound the agent's memory. Fetching a frame or submitting a job requires a
 //! slot.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bessemer_image::pack::MAX_FRAME_BYTES;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Frames that are fetched, queued or being decoded. Twelve of at most 1 MiB keep the threads busy while the network
@@ -42,7 +43,7 @@ impl Slots {
     }
 
     fn slot(&self, permit: OwnedSemaphorePermit) -> Slot {
-        let used = self.frames.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let used = self.frames.lock().pop();
         let frame = used.unwrap_or_else(|| Vec::with_capacity(MAX_FRAME_BYTES));
         Slot { frame, frames: Arc::clone(&self.frames), _permit: permit }
     }
@@ -51,6 +52,6 @@ impl Slots {
 impl Drop for Slot {
     fn drop(&mut self) {
         let frame = std::mem::take(&mut self.frame);
-        self.frames.lock().unwrap_or_else(PoisonError::into_inner).push(frame);
+        self.frames.lock().push(frame);
     }
 }

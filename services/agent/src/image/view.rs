@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bessemer_image::ReadAt;
 use bessemer_image::pack::{CHUNK_BYTES, ChunkIndex, Manifest};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -63,7 +64,7 @@ impl ImageView {
     }
 
     pub(super) fn take_gap(&self) -> Option<Gap> {
-        self.gap.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.gap.lock().take()
     }
 
     /// Fills the start of `into`, and returns the length.
@@ -77,7 +78,7 @@ impl ImageView {
             return Ok(copy(&self.start[offset_bytes as usize..], into));
         }
         let pack = self.pack.as_ref().ok_or(Gap::NotSeekable)?;
-        let mut pack = pack.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pack = pack.lock();
         let chunk = pack.chunk(offset_bytes / CHUNK_BYTES as u64).map_err(Gap::Failed)?;
         match chunk.get((offset_bytes % CHUNK_BYTES as u64) as usize..) {
             Some(rest) if !rest.is_empty() => Ok(copy(rest, into)),
@@ -108,7 +109,7 @@ impl ReadAt for ImageView {
     fn read_exact_at(&self, mut offset_bytes: u64, mut into: &mut [u8]) -> io::Result<()> {
         while !into.is_empty() && offset_bytes < self.image_bytes {
             let length = self.read_some(offset_bytes, into).map_err(|gap| {
-                *self.gap.lock().unwrap_or_else(PoisonError::into_inner) = Some(gap);
+                *self.gap.lock() = Some(gap);
                 io::Error::other("this part of the image is not available")
             })?;
             offset_bytes += length as u64;

@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The maximum number of chunks per request. They take tens of milliseconds at 10 Gbit/s, which
@@ -61,13 +61,9 @@ impl Work {
         piece
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Piece>> {
-        self.pieces.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Requeues a piece at the front.
     pub(super) fn add(&self, piece: Piece) {
-        self.lock().push_front(piece);
+        self.pieces.lock().push_front(piece);
         self.added.notify_waiters();
     }
 
@@ -80,7 +76,7 @@ impl Work {
             tokio::pin!(added);
             added.as_mut().enable();
             let is_own = {
-                let mut pieces = self.lock();
+                let mut pieces = self.pieces.lock();
                 let own = |piece: &Piece| piece.last_asked == Some(server);
                 if let Some(place) = pieces.iter().position(|piece| !own(piece)) {
                     return self.cut(&mut pieces, place);
@@ -92,7 +88,7 @@ impl Work {
                 continue;
             }
             if tokio::time::timeout(patience, added).await.is_err()
-                && let Some(piece) = self.lock().pop_front()
+                && let Some(piece) = self.pieces.lock().pop_front()
             {
                 return piece;
             }

@@ -2,10 +2,11 @@
 //! of its own, so decoding, checking and writing of different chunks overlap.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_image::pack::{CHUNK_BYTES, Chunk, ChunkDecoder, ChunkIndex, ChunkRefused, Manifest};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -140,7 +141,7 @@ fn gone(why: &str) -> TaskError {
 
 /// The next job. The lock is held while waiting, by one thread, and not while working.
 fn next_of(queue: &Mutex<mpsc::Receiver<(Slot, Job)>>) -> Option<(Slot, Job)> {
-    queue.lock().unwrap_or_else(PoisonError::into_inner).blocking_recv()
+    queue.lock().blocking_recv()
 }
 
 struct Worker {

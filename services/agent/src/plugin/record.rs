@@ -80,9 +80,8 @@ impl RecordFile {
         if let Some(directory) = self.path.parent() {
             std::fs::create_dir_all(directory)?;
         }
-        let next = self.path.with_extension("next");
-        std::fs::write(&next, serde_json::to_vec(&Versioned::new(record))?)?;
-        std::fs::rename(next, &self.path)
+        let bytes = serde_json::to_vec(&Versioned::new(record))?;
+        bessemer_runtime::private_file::replace(&self.path, &bytes)
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -108,7 +107,7 @@ mod tests {
             file.write(&record).unwrap();
             assert_eq!(file.read().unwrap(), Some(record));
         }
-        assert_eq!(RecordFile::new(home.path(), "plan/5").read().unwrap(), None);
+        assert_eq!(RecordFile::new(home.path(), "plan/5").read(), None);
     }
 
     #[test]

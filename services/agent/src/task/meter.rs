@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::Progress;
+use parking_lot::Mutex;
 
 /// The averaging window: long enough for a steady rate, short enough to show a stall.
 const RATE_WINDOW: Duration = Duration::from_secs(2);
@@ -109,34 +109,30 @@ impl Meter {
 
     pub(crate) fn set_message(&self, message: &str) {
         let short = message.chars().take(MESSAGE_CHARACTERS_MAX).collect();
-        *self.message.lock().unwrap_or_else(PoisonError::into_inner) = short;
+        *self.message.lock() = short;
     }
 
     /// Logs a failed download that is tried again, and shows it on the node.
     pub(crate) fn note_retry(&self, url: &str, message: &str) {
         tracing::info!(url = masked(url), message, "download failed; trying again");
         let error = format!("the agent cannot get {}: {message}", masked(url));
-        *self.retry() = Some(Retry { url: url.to_owned(), error, at: Instant::now() });
+        *self.retry.lock() = Some(Retry { url: url.to_owned(), error, at: Instant::now() });
     }
 
     /// Data has arrived from the URL.
     pub(crate) fn end_retry(&self, url: &str) {
-        self.retry().take_if(|retry| retry.url == url);
+        self.retry.lock().take_if(|retry| retry.url == url);
     }
 
     fn retried_error(&self, now: Instant) -> String {
-        let retry = self.retry();
+        let retry = self.retry.lock();
         let recent =
             retry.as_ref().filter(|it| now.saturating_duration_since(it.at) < RETRY_SHOWN_FOR);
         recent.map(|it| it.error.clone()).unwrap_or_default()
     }
 
-    fn retry(&self) -> MutexGuard<'_, Option<Retry>> {
-        self.retry.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn message(&self) -> String {
-        self.message.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.message.lock().clone()
     }
 
     pub(crate) fn done_bytes(&self) -> u64 {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -15,6 +15,7 @@ use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{PackSource, StartTask, WriteImageTask};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::conductor::PATIENCE;
@@ -80,7 +81,7 @@ impl Cache {
 
     /// The chunks requested, even in part, since the last call.
     pub(crate) fn take_asked(&self) -> Vec<Chunk> {
-        let asked = std::mem::take(&mut *self.files.asked.lock().unwrap());
+        let asked = std::mem::take(&mut *self.files.asked.lock());
         let is_asked = |chunk: &Chunk| {
             let (start, length) = (chunk.frame_offset_bytes, chunk.frame_bytes as u64);
             asked.iter().any(|range| range.start < start + length && start < range.end)
@@ -109,7 +110,7 @@ async fn answer(State(files): State<Arc<Files>>, request: Request) -> Response {
     let range = request.headers()[header::RANGE].to_str().unwrap().strip_prefix("bytes=").unwrap();
     let (first, last) = range.split_once('-').unwrap();
     let (start, end): (usize, usize) = (first.parse().unwrap(), last.parse::<usize>().unwrap() + 1);
-    files.asked.lock().unwrap().push(start as u64..end as u64);
+    files.asked.lock().push(start as u64..end as u64);
     let content_range = format!("bytes {start}-{last}/{}", files.pack.len());
     let pieces = futures::stream::unfold(start, move |at| {
         let files = Arc::clone(&files);

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_proto::v1::agent_lookup_service_server::{
@@ -18,6 +18,7 @@ use bessemer_proto::v1::{
     AgentHello, AgentMessage, ConductorMessage, LookupRequest, LookupResponse, StartTask, Welcome,
 };
 use futures::Stream;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -62,7 +63,7 @@ impl Conductor {
 
     pub(crate) fn kill(&self) {
         self.stop.cancel();
-        self.state.outbox.lock().unwrap().take();
+        self.state.outbox.lock().take();
     }
 
     pub(crate) fn url(&self) -> String {
@@ -74,11 +75,11 @@ impl Conductor {
         let mut sessions = self.state.sessions.subscribe();
         let began = sessions.wait_for(|count| *count >= number);
         tokio::time::timeout(PATIENCE, began).await.expect("no session").unwrap();
-        self.state.hello.lock().unwrap().clone().unwrap()
+        self.state.hello.lock().clone().unwrap()
     }
 
     pub(crate) async fn send(&self, task: StartTask) {
-        let outbox = self.state.outbox.lock().unwrap().clone().expect("no session");
+        let outbox = self.state.outbox.lock().clone().expect("no session");
         let start = StartTask { epoch: self.epoch, ..task };
         let message = ConductorMessage { message: Some(ToAgent::StartTask(start)) };
         outbox.send(Ok(message)).await.expect("session ended");
@@ -123,8 +124,8 @@ impl AgentSessionService for Conductor {
         let (outbox, inbox) = mpsc::channel(8);
         let welcome = Welcome { heartbeat_milliseconds: 200, epoch: self.epoch };
         outbox.try_send(Ok(ConductorMessage { message: Some(ToAgent::Welcome(welcome)) })).unwrap();
-        *self.state.hello.lock().unwrap() = Some(hello);
-        *self.state.outbox.lock().unwrap() = Some(outbox);
+        *self.state.hello.lock() = Some(hello);
+        *self.state.outbox.lock() = Some(outbox);
         self.state.sessions.send_modify(|count| *count += 1);
         let (state, stop) = (Arc::clone(&self.state), self.stop.clone());
         tokio::spawn(async move {
@@ -162,12 +163,12 @@ impl Api {
     }
 
     pub(crate) fn set_owner(&self, owner: &Conductor) {
-        self.state.lock().unwrap().0 = owner.url();
+        self.state.lock().0 = owner.url();
     }
 
     /// All lookups so far.
     pub(crate) fn lookups(&self) -> Vec<LookupRequest> {
-        self.state.lock().unwrap().1.clone()
+        self.state.lock().1.clone()
     }
 }
 
@@ -178,7 +179,7 @@ impl AgentLookupService for Api {
         request: Request<LookupRequest>,
     ) -> Result<Response<LookupResponse>, Status> {
         let request = request.into_inner();
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         let response = LookupResponse {
             node_id: "b0a7".to_owned(),
             node_name: "machine".to_owned(),

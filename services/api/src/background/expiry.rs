@@ -26,12 +26,7 @@ pub(crate) async fn run(api: Arc<Api>) {
             granted_at = Instant::now();
         }
         let (leads, state) = (*leadership.borrow(), api.ledger.state());
-        let overdue = api.leases.lock().expect("nothing panics while it holds the lock").expired(
-            leads,
-            &state,
-            lease,
-            Instant::now(),
-        );
+        let overdue = api.leases.lock().expired(leads, &state, lease, Instant::now());
         for (conductor, incarnation) in overdue {
             tokio::select! {
                 () = expire(&api, conductor, incarnation) => {}

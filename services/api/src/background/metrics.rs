@@ -15,6 +15,7 @@ use bessemer_wire::redact;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use strum::VariantArray;
 
 use crate::background::health;
 use crate::handlers::api::{Api, now};
@@ -166,10 +167,10 @@ impl ScrapedGauges {
         let now = now();
         self.clock.set(std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
         self.ledger_ahead.set(state.now().since(now).as_secs());
-        let mut states = vec![0; ProvisionState::ALL.len()];
+        let mut states = vec![0; ProvisionState::VARIANTS.len()];
         let (mut maintenance, mut waiting, mut late, mut unowned) = (0, 0, 0, 0);
         for node in state.nodes() {
-            let place = ProvisionState::ALL.iter().position(|it| *it == node.provision.state);
+            let place = ProvisionState::VARIANTS.iter().position(|it| *it == node.provision.state);
             if let Some(count) = place.and_then(|place| states.get_mut(place)) {
                 *count += 1;
             }
@@ -180,7 +181,7 @@ impl ScrapedGauges {
                 late += i64::from(wait::is_late(&wait, now));
             }
         }
-        for (provision_state, count) in ProvisionState::ALL.iter().zip(states) {
+        for (provision_state, count) in ProvisionState::VARIANTS.iter().zip(states) {
             let labels = [("provision_state", provision_state.as_str())];
             self.nodes.get_or_create(&labels).set(count);
         }

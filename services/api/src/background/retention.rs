@@ -36,7 +36,7 @@ pub(crate) async fn run(api: Arc<Api>) {
         }
         let retention = Duration::from_hours(24 * days);
         let before = {
-            let conditions = api.conditions.lock().expect("nothing panics while it holds the lock");
+            let conditions = api.conditions.lock();
             api.ledger.look(|state| wanted_from(state, &conditions, confirmed, retention))
         };
         let Some(before) = before else {

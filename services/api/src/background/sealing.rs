@@ -45,7 +45,7 @@ pub(crate) async fn run(api: Arc<Api>) {
 /// Whether a conductor has reported. A member that only serves old data to an audit or a restore
 /// drill changes no node.
 fn is_in_service(api: &Api) -> bool {
-    let conditions = api.conditions.lock().expect("nothing panics while it holds the lock");
+    let conditions = api.conditions.lock();
     let now = tokio::time::Instant::now();
     api.ledger.state().conductors().any(|it| conditions.of(&it.id.to_string(), now).is_some())
 }

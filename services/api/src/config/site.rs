@@ -4,6 +4,7 @@
 use bessemer_domain::deployment::{DeployInterface, ImageDownloadSource};
 use bessemer_domain::plan::cleaning::CleaningPolicy;
 use serde::{Deserialize, Deserializer, Serialize};
+use strum::VariantArray;
 
 /// The `[agent]` table.
 #[derive(Debug, Clone, Deserialize, Serialize)]
@@ -42,7 +43,7 @@ impl From<DeployConfig> for CleaningPolicy {
 }
 
 pub(super) fn all_interfaces() -> Vec<DeployInterface> {
-    DeployInterface::ALL.to_vec()
+    DeployInterface::VARIANTS.to_vec()
 }
 
 /// Reads a list of deploy interfaces, or one text with commas as `ironic.conf` has it.

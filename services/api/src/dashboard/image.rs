@@ -163,7 +163,6 @@ fn in_preparation<'a>(
             .api
             .progress
             .lock()
-            .expect("nothing panics while it holds the lock")
             .of(&node.id, now)
             .filter(|progress| progress.step == step)
             .cloned();

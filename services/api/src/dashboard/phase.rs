@@ -1,9 +1,11 @@
 //! Groups the provision states into a few phases for display.
 
 use bessemer_domain::node::{Node, ProvisionState};
+use strum::{IntoStaticStr, VariantArray};
 
 /// A group of states. Each has a colour and, for colour-blind users, a symbol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub(super) enum Phase {
     /// Not available for deployment.
     Idle,
@@ -18,6 +20,7 @@ pub(super) enum Phase {
 }
 
 impl Phase {
+    /// In the order of charts.
     pub(super) const ALL: [Self; 5] =
         [Self::Active, Self::Ready, Self::Busy, Self::Idle, Self::Failed];
 
@@ -68,15 +71,9 @@ impl Phase {
         }
     }
 
-    /// The name, which is also the CSS class.
+    #[deprecated = "STRUM"]
     pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Idle => "idle",
-            Self::Ready => "ready",
-            Self::Busy => "busy",
-            Self::Active => "active",
-            Self::Failed => "failed",
-        }
+        self.into_str()
     }
 
     /// A symbol that identifies the phase without colour.
@@ -97,7 +94,7 @@ mod tests {
 
     #[test]
     fn failed_states_are_those_of_the_core() {
-        for state in ProvisionState::ALL {
+        for state in ProvisionState::VARIANTS {
             assert_eq!(Phase::of(*state) == Phase::Failed, state.is_failure(), "{state}");
         }
     }

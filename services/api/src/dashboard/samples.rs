@@ -1,13 +1,14 @@
 //! This member's samples of the fleet and the ledger over the last hour, kept in memory only.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::node::ProvisionState;
 use bessemer_domain::{Event, EventRecord, Revision, State};
 use bessemer_wire::quantity;
 use maud::{Markup, html};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::Dashboard;
@@ -99,7 +100,7 @@ impl Sample {
 
 impl Samples {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Sample>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.lock()
     }
 
     fn series(&self, value: impl Fn(&Sample) -> f64) -> Vec<f64> {

@@ -2,13 +2,14 @@
 //! if the client stops reading or its token is revoked.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
+use std::sync::{Arc, Once, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bessemer_access::{Guard, SiteToken};
 use bessemer_runtime::server::Disconnect;
 use http_body::{Body as HttpBody, Frame};
+use parking_lot::{Mutex, MutexGuard};
 use prost::bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -112,7 +113,7 @@ impl Call {
     }
 
     fn unsent(&self) -> MutexGuard<'_, Unsent> {
-        self.unsent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unsent.lock()
     }
 
     fn is_stalled(&self) -> bool {

@@ -3,9 +3,10 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bessemer_access::Identity;
+use parking_lot::Mutex;
 
 /// A resource of which a caller has a limited amount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +84,7 @@ impl Quotas {
             }
             None => (format!("user {}", user.name), OF_SITE_USER, None),
         };
-        let mut all = self.by_holder.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.by_holder.lock();
         all.get(&holder).and_then(Weak::upgrade).unwrap_or_else(|| {
             all.retain(|_, quota| quota.strong_count() > 0);
             let quota = Quota::new(holder.clone(), limits, parent.cloned());

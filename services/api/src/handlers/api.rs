@@ -1,8 +1,8 @@
 //! The state that all operations share, and how they read the ledger and submit commands.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use bessemer_access::Guard;
@@ -20,6 +20,7 @@ use bessemer_secrets::KeyRing;
 use bessemer_wire::mask;
 use futures::stream::{BoxStream, once};
 use futures::{Stream, StreamExt};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -204,7 +205,7 @@ impl Api {
         let mut message = self.node_to_proto(state, node);
         let Some(status) = &mut message.status else { return message };
         let heard = || {
-            let all = self.progress.lock().expect("nothing panics while it holds the lock");
+            let all = self.progress.lock();
             all.of(&node.id, Instant::now()).cloned()
         };
         if let Some((plan, _, planned)) = node.current_step() {

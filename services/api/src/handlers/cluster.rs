@@ -266,7 +266,7 @@ impl Api {
     /// All conductors that ever registered, with their last reported conditions.
     pub(crate) fn conductors(&self) -> Vec<v1::Conductor> {
         let mut conductors = conductor::all_to_proto(&self.ledger.state());
-        let conditions = self.conditions.lock().expect("nothing panics while it holds the lock");
+        let conditions = self.conditions.lock();
         for conductor in &mut conductors {
             conductor.condition = conditions.of(&conductor.id, Instant::now()).cloned();
         }

@@ -3,9 +3,11 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use strum::IntoStaticStr;
 
 /// The outcome of a command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub(crate) enum CommandOutcome {
     Accepted,
     Rejected,
@@ -14,12 +16,9 @@ pub(crate) enum CommandOutcome {
 }
 
 impl CommandOutcome {
+    #[deprecated = "STRUM"]
     const fn name(self) -> &'static str {
-        match self {
-            Self::Accepted => "accepted",
-            Self::Rejected => "rejected",
-            Self::Failed => "failed",
-        }
+        self.into_str()
     }
 }
 

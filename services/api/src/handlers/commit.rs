@@ -1,11 +1,11 @@
 //! Proposes commands to the ledger, and records their count, outcome and latency.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_domain::{Command, Timestamp};
 use bessemer_ledger::{Ledger, ProposeError, Proposed};
 use bessemer_runtime::clock;
+use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
 
@@ -81,7 +81,7 @@ impl Commits {
                         CommandOutcome::Rejected
                     };
                     self.metrics.note(kind, fate);
-                    self.committed().note(took);
+                    self.committed.lock().note(took);
                 }
             }
             Err(_) => {
@@ -91,13 +91,9 @@ impl Commits {
         proposed
     }
 
-    fn committed(&self) -> MutexGuard<'_, Committed> {
-        self.committed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The latency of the commits since the previous call.
     pub(crate) fn take_latency(&self) -> Latency {
-        let committed = std::mem::take(&mut *self.committed());
+        let committed = std::mem::take(&mut *self.committed.lock());
         committed.latency()
     }
 }

@@ -161,12 +161,7 @@ impl Api {
     ) -> bool {
         let state = self.ledger.state();
         let now = Instant::now();
-        let registered = self.leases.lock().expect("nothing panics while it holds the lock").renew(
-            &state,
-            conductor,
-            incarnation,
-            now.into_std(),
-        );
+        let registered = self.leases.lock().renew(&state, conductor, incarnation, now.into_std());
         if !registered {
             return false;
         }
@@ -175,13 +170,9 @@ impl Api {
             let owner = state.node(node).and_then(|node| state.owner(node));
             (owner == Some(conductor)).then_some((node, progress.progress?))
         });
-        self.progress
-            .lock()
-            .expect("nothing panics while it holds the lock")
-            .note(of_its_nodes, now);
+        self.progress.lock().note(of_its_nodes, now);
         self.conditions
             .lock()
-            .expect("nothing panics while it holds the lock")
             .note(condition.map(|condition| (conductor.to_string(), condition)), now);
         true
     }

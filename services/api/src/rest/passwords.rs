@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_access::Refusal;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
@@ -66,7 +67,7 @@ impl Passwords {
         let Some((user, password)) = authorization.and_then(basic) else { return Ok(None) };
         let hash = self.hash(&user).await;
         let proof = hash.as_deref().map(|hash| self.proof(hash, &password));
-        let known = self.proven.lock().unwrap_or_else(PoisonError::into_inner).get(&user).copied();
+        let known = self.proven.lock().get(&user).copied();
         if proof.is_some() && proof == known {
             return Ok(Some(user));
         }
@@ -75,7 +76,7 @@ impl Passwords {
         if !self.is_right(password, hash).await {
             return Ok(None);
         }
-        let mut proven = self.proven.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut proven = self.proven.lock();
         if proven.len() >= CACHED_MAX {
             proven.clear();
         }

@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_domain::agent::OfferedStep;
@@ -31,6 +31,7 @@ use bessemer_runtime::trace::Trace;
 use bessemer_wire::machine::disk_policy_of;
 use bessemer_wire::to_status;
 use futures::{Stream, TryStreamExt};
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest, Sha256};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -167,7 +168,7 @@ struct StartedTask(Arc<Mutex<String>>);
 
 impl StartedTask {
     fn lock(&self) -> MutexGuard<'_, String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn pass_on(&self, update: TaskUpdate, updates: &watch::Sender<Option<TaskUpdate>>) {
@@ -228,7 +229,7 @@ impl Sessions {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, Session>> {
-        self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_node.lock()
     }
 
     /// Validates the token, waits until this conductor holds the node's claim, and returns its

@@ -16,6 +16,7 @@ use bessemer_hardware::redfish::{Redfish, Timeouts};
 use bessemer_hardware::{Bmc, HardwareError, manual};
 use bessemer_secrets as secrets;
 use bessemer_secrets::KeyRing;
+use strum::VariantArray;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -86,8 +87,9 @@ impl HardwareTypes {
 
     /// The `driver` values that this conductor supports.
     pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
-        let enabled =
-            HardwareType::ALL.iter().filter(|it| **it != HardwareType::Fake || self.fake.is_some());
+        let enabled = HardwareType::VARIANTS
+            .iter()
+            .filter(|it| **it != HardwareType::Fake || self.fake.is_some());
         enabled.map(|it| it.as_str())
     }
 }

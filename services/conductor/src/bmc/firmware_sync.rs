@@ -1,7 +1,7 @@
 //! Reads the firmware of this conductor's nodes, on a timer and on request, and records it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bessemer_domain::firmware::{BmcSettings, Firmware, FirmwareComponent};
@@ -17,6 +17,7 @@ use bessemer_runtime::chain;
 use bessemer_wire::redact;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
@@ -92,7 +93,7 @@ impl FirmwareSync {
     /// Starts a reading, or joins the one in progress. It continues if its callers go away.
     /// See [`record`] for `confirms`.
     pub(crate) fn read(self: &Arc<Self>, node: &Node, confirms: bool) -> Reading {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         let start = || {
             let sync = Arc::clone(self);
             let node = node.clone();
@@ -100,7 +101,7 @@ impl FirmwareSync {
                 let slot = sync.slots.acquire().await;
                 let result = timeout(READ_TIMEOUT, sync.record(&node, confirms)).await;
                 drop(slot);
-                sync.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&node.id);
+                sync.running.lock().remove(&node.id);
                 result.unwrap_or(Err(ReadError::Silent)).map_err(|error| {
                     tracing::warn!(node.id = %node.id, %error, "cannot read the firmware");
                     Arc::new(error)

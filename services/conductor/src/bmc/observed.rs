@@ -2,7 +2,7 @@
 //! results are cached, and only a few BMCs are read at a time.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
@@ -10,6 +10,7 @@ use bessemer_domain::node::{Node, NodeSpec};
 use bessemer_proto::v1::NodeProbe;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
@@ -60,7 +61,7 @@ impl ObservedNodes {
     fn start_due(&self) -> Vec<(Probe, Option<NodeProbe>)> {
         let state = self.gate.cluster.replica.state();
         let own = Some(&self.gate.cluster.own.id);
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         let mut old = std::mem::take(&mut *entries);
         let observed = state.nodes().filter(|it| state.is_observe_only(&it.spec));
         for node in observed.filter(|it| state.owner(it) == own) {

@@ -3,7 +3,7 @@
 //! module does the scheduling and the I/O.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
@@ -19,6 +19,7 @@ use bessemer_domain::process::power_sync::PowerSyncSchedule;
 use bessemer_domain::site::settings::DAMP_FLAPPING;
 use bessemer_hardware::HardwareError;
 use bessemer_runtime::chain;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -102,21 +103,9 @@ pub(crate) async fn run(
 }
 
 impl Watch {
-    fn rounds(&self) -> MutexGuard<'_, PowerSyncSchedule> {
-        self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn flaps(&self) -> MutexGuard<'_, HashMap<NodeId, Flaps>> {
-        self.flaps.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn was_controlled(&self) -> MutexGuard<'_, HashMap<NodeId, bool>> {
-        self.was_controlled.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Before this conductor's first reading, only the node's key shows an earlier observation.
     fn may_force(&self, node: &Node) -> bool {
-        let was_controlled = self.was_controlled().get(&node.id).copied();
+        let was_controlled = self.was_controlled.lock().get(&node.id).copied();
         self.force
             && was_controlled
                 .unwrap_or_else(|| !node.spec.driver_info.contains_key(observe_only::KEY))
@@ -128,9 +117,9 @@ impl Watch {
         // The sender lives as long as the conductor.
         lease.wait_for(|lease| lease.is_held(std::time::Instant::now())).await.ok();
         let state = self.gate.cluster.replica.state();
-        self.flaps().retain(|id, _| state.node(*id).is_some());
-        self.was_controlled().retain(|id, _| state.node(*id).is_some());
-        self.rounds().begin(&state, &self.gate.cluster.own.id)
+        self.flaps.lock().retain(|id, _| state.node(*id).is_some());
+        self.was_controlled.lock().retain(|id, _| state.node(*id).is_some());
+        self.rounds.lock().begin(&state, &self.gate.cluster.own.id)
     }
 
     fn note_lag(&self, lag: Duration, nodes: usize) {
@@ -153,7 +142,7 @@ impl Watch {
         let is_observed = cluster.replica.look(|it| it.is_observe_only(&node.spec));
         let mut seen = power_of(self, &node).await.map_err(|it| it.to_string());
         if is_observed || (seen.is_ok() && !is_power_change(&node, &seen)) {
-            self.was_controlled().insert(id, !is_observed);
+            self.was_controlled.lock().insert(id, !is_observed);
         }
 
         if seen.is_ok() && is_power_change(&node, &seen) {
@@ -171,9 +160,9 @@ impl Watch {
         if let Err(error) = &seen {
             tracing::info!(node.id = %id, error, "cannot read the power state");
         }
-        let differs = self.rounds().note(&node, &seen);
+        let differs = self.rounds.lock().note(&node, &seen);
         let damps = cluster.replica.look(|it| it.site().setting(DAMP_FLAPPING)) == Some(true);
-        if self.flaps().entry(id).or_default().note(differs, damps) {
+        if self.flaps.lock().entry(id).or_default().note(differs, damps) {
             self.record(&node, seen).await;
         }
         self.report_flapping(&node, damps).await;
@@ -185,7 +174,7 @@ impl Watch {
         } else {
             "each change is an event, because damp_flapping_bmcs is false"
         };
-        let warning = self.flaps().get(&node.id).filter(|it| it.is_flapping).map(|_| {
+        let warning = self.flaps.lock().get(&node.id).filter(|it| it.is_flapping).map(|_| {
             format!(
                 "the BMC is flapping: its power state, or whether it responds, keeps changing, and \
                  {effect}; check the machine's power supply and the BMC's network"

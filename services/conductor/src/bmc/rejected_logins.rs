@@ -2,13 +2,14 @@
 //! account.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::bmc::login::ATTEMPT_PERIOD;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::node::{Node, NodeSpec};
 use bessemer_hardware::HardwareError;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// After this time the login is tried again, since it may have been repaired in the BMC.
@@ -66,7 +67,7 @@ impl RejectedLogins {
         node: Polled<'_>,
         poll: impl Future<Output = Result<T, HardwareError>>,
     ) -> Result<T, Arc<HardwareError>> {
-        let count = match self.lock().get(&node.id) {
+        let count = match self.0.lock().get(&node.id) {
             Some(rejection) if rejection.holds(node) => return Err(Arc::clone(&rejection.error)),
             Some(rejection) if rejection.spec.driver_info == node.spec.driver_info => {
                 rejection.count + 1
@@ -74,7 +75,7 @@ impl RejectedLogins {
             Some(_) | None => 1,
         };
         let result = poll.await.map_err(Arc::new);
-        let mut rejections = self.lock();
+        let mut rejections = self.0.lock();
         match &result {
             Ok(_) => drop(rejections.remove(&node.id)),
             Err(error) if error.is_login_rejected() || error.is_login_paused() => {
@@ -87,10 +88,6 @@ impl RejectedLogins {
             Err(_) => {}
         }
         result
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, Rejection>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

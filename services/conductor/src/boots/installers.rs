@@ -1,6 +1,5 @@
 //! The latest repeated report of each installer. An installer sends it to every conductor.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
@@ -22,7 +21,7 @@ pub(crate) struct Heard {
 
 impl Boots {
     pub(crate) fn note_installer(&self, node: NodeId, token_digest: String, message: String) {
-        let mut installers = self.installers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut installers = self.installers.lock();
         let heard = Heard { token_digest, at: Instant::now(), message };
         if installers.insert(node, heard).is_none() {
             installers.retain(|_, it| it.at.elapsed() < RETENTION);
@@ -30,6 +29,6 @@ impl Boots {
     }
 
     pub(crate) fn installer(&self, node: NodeId) -> Option<Heard> {
-        self.installers.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
+        self.installers.lock().get(&node).cloned()
     }
 }

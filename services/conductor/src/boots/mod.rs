@@ -8,11 +8,12 @@ mod installers;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_runtime::contacts::Contact;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use self::contacts::RemoteBoot;
@@ -131,10 +132,10 @@ impl Boots {
     }
 
     fn remote(&self) -> MutexGuard<'_, HashMap<NodeId, RemoteBoot>> {
-        self.remote.lock().unwrap_or_else(PoisonError::into_inner)
+        self.remote.lock()
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, Boot>> {
-        self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_node.lock()
     }
 }

@@ -3,14 +3,15 @@
 //! Membership changes without restarts. A conductor that used only the configured members would not
 //! reach a leader that joined later, and would lose its nodes.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use bessemer_access::{ClusterChannel as Channel, OwnCluster};
 use bessemer_proto::v1::ListMembersRequest;
 use bessemer_proto::v1::cluster_service_client::ClusterServiceClient;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
+use parking_lot::RwLock;
 use tonic::transport::Endpoint;
 use uuid::Uuid;
 
@@ -71,7 +72,7 @@ impl Members {
     }
 
     fn known(&self) -> Arc<[Member]> {
-        Arc::clone(&self.known.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.known.read())
     }
 
     /// The voters, among which is the current or next leader.
@@ -126,7 +127,7 @@ impl Members {
             })
             .collect::<Result<Arc<[_]>, _>>()?;
         tracing::info!(?voters, "cluster membership changed");
-        *self.known.write().unwrap_or_else(PoisonError::into_inner) = known;
+        *self.known.write() = known;
         Ok(())
     }
 }

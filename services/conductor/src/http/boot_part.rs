@@ -5,24 +5,22 @@ use bessemer_domain::boot::url_secrets::{Purpose, UrlSecrets};
 use bessemer_domain::deployment::{Deployment, DeploymentSpec};
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::node::Node;
+use strum::{IntoStaticStr, VariantArray};
 
 /// A file that a machine boots.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub(crate) enum Part {
     Kernel,
     Ramdisk,
+    #[strum(serialize = "boot.iso")]
     Iso,
 }
 
 impl Part {
-    pub(super) const ALL: [Self; 3] = [Self::Kernel, Self::Ramdisk, Self::Iso];
-
+    #[deprecated = "STRUM"]
     pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Kernel => "kernel",
-            Self::Ramdisk => "ramdisk",
-            Self::Iso => "boot.iso",
-        }
+        self.into_str()
     }
 
     /// The URL that the deployment gives for this file.
@@ -39,7 +37,11 @@ impl Part {
         if boot == BootInterface::RedfishVirtualMedia && spec.network_boot.is_some() {
             return vec![Self::Iso];
         }
-        Self::ALL.into_iter().filter(|part| part.source(spec).is_some_and(is_local)).collect()
+        Self::VARIANTS
+            .iter()
+            .copied()
+            .filter(|part| part.source(spec).is_some_and(is_local))
+            .collect()
     }
 
     /// The files of the node's own deploy ramdisk that a conductor serves, with their sources.

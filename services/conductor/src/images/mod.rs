@@ -2,7 +2,7 @@
 
 pub(crate) mod http;
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime};
 
 use bessemer_access::{ClusterChannel as Channel, OwnCluster};
@@ -24,6 +24,7 @@ use bessemer_runtime::chain;
 use bessemer_runtime::config::Reloaded;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use bessemer_runtime::trace::{self, Trace};
+use parking_lot::Mutex;
 use tonic::{Code, Request, Status};
 use tonic_types::StatusExt;
 
@@ -159,7 +160,7 @@ impl ImageCaches {
 
     /// Replaces the list. Open connections stay.
     pub(crate) fn set_urls(&self, urls: &[String]) -> Result<(), InvalidUrl> {
-        let mut caches = self.lock();
+        let mut caches = self.caches.lock();
         let connect = |url: &String| {
             if let Some(known) = caches.iter().find(|cache| cache.url == *url) {
                 return Ok(known.clone());
@@ -178,7 +179,7 @@ impl ImageCaches {
     }
 
     fn note_failure(&self, url: &str) {
-        for cache in self.lock().iter_mut().filter(|cache| cache.url == url) {
+        for cache in self.caches.lock().iter_mut().filter(|cache| cache.url == url) {
             cache.failed_at = Some(Instant::now());
         }
     }
@@ -229,13 +230,9 @@ impl ImageCaches {
 
     /// The caches in the order that all conductors have for a key.
     fn preferred(&self, key: &str) -> Vec<Cache> {
-        let caches = self.lock();
+        let caches = self.caches.lock();
         let urls: Vec<_> = caches.iter().map(|cache| cache.url.clone()).collect();
         preference(key, &urls).into_iter().map(|it| caches[it].clone()).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Cache>> {
-        self.caches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -326,7 +323,7 @@ impl Images for ImageCaches {
                 Ok(Err(status)) => format!("{}: {}", status.code(), status.message()),
                 Err(elapsed) => elapsed.to_string(),
             };
-            for cache in self.lock().iter_mut().filter(|cache| cache.url == url) {
+            for cache in self.caches.lock().iter_mut().filter(|cache| cache.url == url) {
                 cache.tracker_failed_at = Some(Instant::now());
             }
             last = PrepareError::Unreachable { url, message };

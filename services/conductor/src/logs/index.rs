@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
+use strum::{EnumString, IntoStaticStr, VariantArray};
 
 use super::lines::{Line, Lines};
 
@@ -11,7 +12,8 @@ use super::lines::{Line, Lines};
 const LOG_BYTES_MIN: usize = 4096;
 
 /// What a log is of.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub(super) enum Kind {
     /// The console of a deployed system.
     Console,
@@ -20,14 +22,9 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 3] = [Self::Console, Self::Power, Self::Plan];
-
+    #[deprecated = "STRUM"]
     const fn name(self) -> &'static str {
-        match self {
-            Self::Console => "console",
-            Self::Power => "power",
-            Self::Plan => "plan",
-        }
+        self.into_str()
     }
 }
 
@@ -67,7 +64,7 @@ impl Key {
         let key = Self {
             node: node.parse().ok()?,
             since: since.parse().ok()?,
-            kind: Kind::ALL.into_iter().find(|it| it.name() == kind)?,
+            kind: kind.parse().ok()?,
             first: first.parse().ok()?,
         };
         let has_failed = extension == "failed";

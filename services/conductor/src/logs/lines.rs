@@ -5,6 +5,8 @@
 
 use std::collections::VecDeque;
 
+use strum::{EnumString, IntoStaticStr, VariantArray};
+
 /// The limit for each source, so that a noisy one does not push the others out.
 const SOURCE_BYTES_MAX: usize = 256 * 1024;
 
@@ -13,7 +15,8 @@ const LINE_OVERHEAD_BYTES: usize = 48;
 
 const TEXT_BYTES_MAX: usize = 2000;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, EnumString, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub(crate) enum Source {
     Conductor,
     Bmc,
@@ -23,16 +26,9 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    const ALL: [Self; 5] = [Self::Conductor, Self::Bmc, Self::Agent, Self::Kernel, Self::Console];
-
+    #[deprecated = "STRUM"]
     pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Conductor => "conductor",
-            Self::Bmc => "bmc",
-            Self::Agent => "agent",
-            Self::Kernel => "kernel",
-            Self::Console => "console",
-        }
+        self.into_str()
     }
 }
 
@@ -57,7 +53,7 @@ impl Line {
         Some(Self {
             position: position.parse().ok()?,
             at_micros: at.parse().ok()?,
-            source: Source::ALL.into_iter().find(|it| it.name() == source)?,
+            source: source.parse().ok()?,
             text: printable(text),
         })
     }
@@ -80,7 +76,7 @@ struct Buffer {
 
 /// The latest lines of each source.
 #[derive(Debug, Default)]
-pub(super) struct Lines([Buffer; Source::ALL.len()]);
+pub(super) struct Lines([Buffer; Source::VARIANTS.len()]);
 
 impl Lines {
     pub(super) fn push(&mut self, line: Line) {

@@ -11,7 +11,7 @@ mod service;
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::Timestamp;
@@ -22,6 +22,7 @@ use bessemer_image::permit::masked;
 use bessemer_proto::v1::AgentLogLine;
 use bessemer_wire::mask::MASK;
 use bessemer_wire::redact;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -272,7 +273,7 @@ impl Logs {
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
-        self.0.store.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.store.lock()
     }
 }
 

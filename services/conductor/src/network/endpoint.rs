@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bessemer_runtime::{config, tls};
+use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, RequestBuilder, StatusCode, redirect};
 use serde_json::Value;
@@ -80,7 +81,7 @@ impl InFlight {
     /// Waits for one of `limit` places. A new limit applies once no call holds a place.
     async fn enter(&self, key: String, limit: usize) -> Option<OwnedSemaphorePermit> {
         let places = {
-            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.lock();
             all.retain(|_, places| places.strong_count() > 0);
             let places = all.get(&key).and_then(Weak::upgrade);
             let places = places.unwrap_or_else(|| Arc::new(Semaphore::new(limit)));

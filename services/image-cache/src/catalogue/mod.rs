@@ -6,12 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bessemer_image::digest::Digest;
 use bessemer_image::format::VERBATIM;
 use bessemer_image::pack::{Manifest, ManifestDigest};
+use bessemer_runtime::private_file;
+use parking_lot::Mutex;
 
 pub(crate) use self::entry::{Entry, Key};
 use crate::error::PrepareError;
@@ -152,13 +154,9 @@ impl Catalogue {
         Ok(Self { layout, retention, kept: Mutex::new(kept), foreign })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Kept>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The entry of a key; counts as a use.
     pub(crate) fn use_key(&self, key: &Key, project: Option<&str>) -> io::Result<Option<Entry>> {
-        let mut all = self.lock();
+        let mut all = self.kept.lock();
         let Some(kept) = all.get_mut(key) else { return Ok(None) };
         if kept.entry.project.take_if(|it| Some(it.as_str()) != project).is_some() {
             self.write(key, &kept.entry)?;
@@ -175,7 +173,7 @@ impl Catalogue {
         id: &str,
         request: &Request,
     ) -> io::Result<Option<Entry>> {
-        let mut all = self.lock();
+        let mut all = self.kept.lock();
         let has_digest =
             |it: &Entry| !raw_hash_value.is_empty() && it.raw_hash_value == raw_hash_value;
         let same = all.iter_mut().filter(|(_, it)| has_digest(&it.entry) || it.entry.id == id);
@@ -194,7 +192,7 @@ impl Catalogue {
     pub(crate) fn name(&self, mut image: Entry, request: &Request) -> io::Result<Entry> {
         let Some(at) = request.named_at else { return Ok(image) };
         let name = &request.name;
-        let mut all = self.lock();
+        let mut all = self.kept.lock();
         if all.values().any(|kept| kept.entry.names.get(name).is_some_and(|other| *other > at)) {
             return Ok(image);
         }
@@ -218,12 +216,12 @@ impl Catalogue {
 
     /// Looks up an entry without counting it as a use.
     pub(crate) fn get(&self, key: &str) -> Option<Entry> {
-        self.lock().get(&Key(key.to_owned())).map(|kept| kept.entry.clone())
+        self.kept.lock().get(&Key(key.to_owned())).map(|kept| kept.entry.clone())
     }
 
     /// The entry of an image that is read; counts as a use.
     pub(crate) fn use_id(&self, id: ManifestDigest) -> io::Result<Option<Entry>> {
-        let mut all = self.lock();
+        let mut all = self.kept.lock();
         let Some((key, kept)) = all.iter_mut().find(|(_, kept)| kept.id == id) else {
             return Ok(None);
         };
@@ -233,7 +231,7 @@ impl Catalogue {
 
     /// Keeps another project from displacing the image, until the result is dropped.
     pub(crate) fn reading(&self, id: ManifestDigest) -> Option<Arc<()>> {
-        self.lock().values().find(|kept| kept.id == id).map(|kept| Arc::clone(&kept.readers))
+        self.kept.lock().values().find(|kept| kept.id == id).map(|kept| Arc::clone(&kept.readers))
     }
 
     fn mark_used(&self, key: &Key, kept: &mut Kept) -> io::Result<()> {
@@ -271,7 +269,8 @@ impl Catalogue {
 
     /// All entries, newest first.
     pub(crate) fn list(&self) -> Vec<Entry> {
-        let mut entries: Vec<_> = self.lock().values().map(|kept| kept.entry.clone()).collect();
+        let mut entries: Vec<_> =
+            self.kept.lock().values().map(|kept| kept.entry.clone()).collect();
         entries.sort_by_key(|entry| std::cmp::Reverse(entry.prepared_at_unix_seconds));
         entries
     }
@@ -279,7 +278,8 @@ impl Catalogue {
     /// All entries, each with its key and the time since its last use.
     pub(crate) fn entries(&self) -> Vec<(Key, Entry, Duration)> {
         let idle = |kept: &Kept| kept.used_at.elapsed().unwrap_or_default();
-        self.lock()
+        self.kept
+            .lock()
             .iter()
             .map(|(key, kept)| (key.clone(), kept.entry.clone(), idle(kept)))
             .collect()
@@ -298,7 +298,7 @@ impl Catalogue {
 
     /// Sets the time since an entry's last use.
     pub(crate) fn set_idle(&self, key: &Key, idle: Duration) -> io::Result<()> {
-        let mut all = self.lock();
+        let mut all = self.kept.lock();
         let Some(kept) = all.get_mut(key) else { return Ok(()) };
         kept.used_at = SystemTime::now().checked_sub(idle).unwrap_or(UNIX_EPOCH);
         kept.touched_at = kept.used_at;
@@ -308,7 +308,7 @@ impl Catalogue {
     /// Drops unused images until `bytes` fit within the limit. Uploaded images cannot be prepared
     /// again, so they give way only to a finished image, in [`Self::insert`].
     pub(crate) fn make_room(&self, bytes: u64, project: Option<&str>) -> Result<(), NotInserted> {
-        let mut all = self.lock();
+        let mut all = self.kept.lock();
         let mut images = self.retention.evictions_for(&usage(&all), bytes, project)?;
         let is_upload = |kept: &Kept| uploads::id_of(&kept.entry.spec.source).is_some();
         images.retain(|image| !all.values().any(|kept| kept.id == image.id && is_upload(kept)));
@@ -332,7 +332,7 @@ impl Catalogue {
     ) -> Result<(), NotInserted> {
         // Hold the lock, so that the image is not evicted under another key between publishing its
         // files and adding this entry.
-        let mut all = self.lock();
+        let mut all = self.kept.lock();
         if all.values().all(|kept| kept.id != id) {
             let images = self.retention.evictions_for(
                 &usage(&all),
@@ -351,7 +351,7 @@ impl Catalogue {
 
     /// Removes an image's entries and files. Open readers are unaffected.
     pub(crate) fn drop_image(&self, id: ManifestDigest) -> io::Result<()> {
-        self.remove(&mut self.lock(), id)
+        self.remove(&mut self.kept.lock(), id)
     }
 
     fn remove(&self, all: &mut BTreeMap<Key, Kept>, id: ManifestDigest) -> io::Result<()> {
@@ -373,7 +373,7 @@ impl Catalogue {
 
     /// Pins or unpins an image under all its keys.
     pub(crate) fn pin(&self, id: ManifestDigest, pinned: bool) -> io::Result<()> {
-        for (key, kept) in self.lock().iter_mut().filter(|(_, kept)| kept.id == id) {
+        for (key, kept) in self.kept.lock().iter_mut().filter(|(_, kept)| kept.id == id) {
             kept.entry.pinned = pinned;
             self.write(key, &kept.entry)?;
         }
@@ -382,7 +382,7 @@ impl Catalogue {
 
     /// Records which images nodes run, so that a restart without a leader expires none of them.
     pub(crate) fn set_deployed(&self, ids: &BTreeSet<&str>) -> io::Result<()> {
-        for (key, Kept { entry, .. }) in self.lock().iter_mut() {
+        for (key, Kept { entry, .. }) in self.kept.lock().iter_mut() {
             if entry.is_deployed != ids.contains(&*entry.id) {
                 entry.is_deployed = !entry.is_deployed;
                 self.write(key, entry)?;
@@ -393,7 +393,9 @@ impl Catalogue {
 
     /// Completes the entries of an image that wait for this digest.
     pub(crate) fn set_digest(&self, id: ManifestDigest, digest: Digest) -> io::Result<()> {
-        for (key, Kept { entry, .. }) in self.lock().iter_mut().filter(|(_, kept)| kept.id == id) {
+        for (key, Kept { entry, .. }) in
+            self.kept.lock().iter_mut().filter(|(_, kept)| kept.id == id)
+        {
             if entry.raw_hash_value.is_empty() && entry.raw_hash_algo == digest.algorithm().name() {
                 let completed = Entry { raw_hash_value: digest.to_string(), ..entry.clone() };
                 self.write(key, &completed)?;
@@ -411,7 +413,7 @@ impl Catalogue {
         force: bool,
     ) -> Result<(), NotEvicted> {
         let name = entry.name.clone();
-        let mut all = self.lock();
+        let mut all = self.kept.lock();
         let usage = usage(&all).into_iter().find(|image| image.id == id);
         let Some(usage) = usage else { return Ok(()) };
         if usage.pinned {
@@ -424,7 +426,7 @@ impl Catalogue {
     }
 
     pub(crate) fn used(&self) -> Used {
-        usage(&self.lock()).iter().fold(Used::default(), |used, image| Used {
+        usage(&self.kept.lock()).iter().fold(Used::default(), |used, image| Used {
             images: used.images + 1,
             stored_bytes: used.stored_bytes + image.stored_bytes,
             pinned_bytes: used.pinned_bytes + if image.pinned { image.stored_bytes } else { 0 },
@@ -434,7 +436,7 @@ impl Catalogue {
     /// Drops the images that are beyond the limits of size and age.
     pub(crate) fn sweep(&self) -> io::Result<()> {
         // Select and evict under one lock, so that no image is used or pinned in between.
-        let mut all = self.lock();
+        let mut all = self.kept.lock();
         let images = self.retention.beyond_limits(&usage(&all));
         self.give_up(&mut all, &images)
     }
@@ -456,7 +458,7 @@ impl Catalogue {
             return Ok(());
         }
         let json = serde_json::to_vec_pretty(entry).map_err(io::Error::other)?;
-        durable::replace(&self.layout.entry(key), &self.layout.staged(key, "json"), &json)
+        private_file::replace(&self.layout.entry(key), &json)
     }
 }
 

@@ -8,7 +8,7 @@ use std::io::{self, BufReader};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,6 +18,7 @@ use bessemer_image::disk::{Disk, DiskError};
 use bessemer_image::file_system::SharedImage;
 use bessemer_image::format::{self, DiskFormat, PROBE_BYTES};
 use bessemer_image::pack::RawSource;
+use parking_lot::Mutex;
 
 use super::confine::{DecoderError, bound_cpu_time, confine};
 use super::growing::GrowingFile;
@@ -92,7 +93,7 @@ impl ParentChannel {
 
     /// Reports progress, rate-limited.
     fn progress(&self, done_bytes: u64, total_bytes: u64) {
-        let mut reported_at = self.reported_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported_at = self.reported_at.lock();
         if reported_at.elapsed() >= PROGRESS_INTERVAL {
             *reported_at = Instant::now();
             // `follow` detects a closed socket.

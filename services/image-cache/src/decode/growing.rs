@@ -3,9 +3,9 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use bessemer_image::ReadAt;
+use parking_lot::{Condvar, Mutex};
 
 use super::Growth;
 
@@ -33,15 +33,11 @@ impl GrowingFile {
         Self { file, state: Mutex::new(state), grown: Condvar::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Writes the next bytes. Returns whether there is still a reader.
     pub(super) fn append(&self, bytes: &[u8]) -> io::Result<bool> {
-        let offset = self.lock().growth.available_bytes;
+        let offset = self.state.lock().growth.available_bytes;
         self.file.write_all_at(bytes, offset)?;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.growth.available_bytes += bytes.len() as u64;
         let is_wanted = !state.abandoned;
         drop(state);
@@ -51,19 +47,19 @@ impl GrowingFile {
 
     /// Applies a length update from the process that writes the file.
     pub(super) fn grow(&self, growth: Growth) {
-        self.lock().growth = growth;
+        self.state.lock().growth = growth;
         self.grown.notify_all();
     }
 
     /// Marks the end of the data.
     pub(super) fn end(&self) {
-        self.lock().growth.end();
+        self.state.lock().growth.end();
         self.grown.notify_all();
     }
 
     /// Signals the writer that there are no more readers.
     pub(super) fn abandon(&self) {
-        self.lock().abandoned = true;
+        self.state.lock().abandoned = true;
     }
 
     /// The first `wanted` bytes, or all of a shorter file. Waits for them.
@@ -77,8 +73,9 @@ impl GrowingFile {
 
     /// Blocks while `condition` holds, and returns the new state.
     fn wait_while(&self, condition: impl Fn(&Growth) -> bool) -> Growth {
-        let state = self.grown.wait_while(self.lock(), |state| condition(&state.growth));
-        state.unwrap_or_else(PoisonError::into_inner).growth
+        let mut state = self.state.lock();
+        self.grown.wait_while(&mut state, |state| condition(&state.growth));
+        state.growth
     }
 }
 
@@ -89,7 +86,7 @@ impl ReadAt for GrowingFile {
     }
 
     fn arrived_bytes(&self) -> u64 {
-        self.lock().growth.available_bytes
+        self.state.lock().growth.available_bytes
     }
 
     fn read_exact_at(&self, offset_bytes: u64, into: &mut [u8]) -> io::Result<()> {

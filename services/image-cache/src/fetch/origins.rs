@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
@@ -12,6 +11,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_runtime::deadline;
 use bessemer_runtime::tls::{client_with, public_verifier};
 use http::{HeaderMap, StatusCode, header};
+use parking_lot::Mutex;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Proxy, RequestBuilder, Response};
 use serde::{Deserialize, Serialize};
@@ -288,12 +288,8 @@ impl Origins {
         let (token, lifetime) = token.ok_or_else(|| {
             FetchError::Transient("the response of its token server has no token".to_owned())
         })?;
-        self.tokens().insert(token_scope(url), (token.clone(), Instant::now() + lifetime));
+        self.tokens.lock().insert(token_scope(url), (token.clone(), Instant::now() + lifetime));
         Ok(self.source_client().get(url.clone()).bearer_auth(token).headers(headers).send().await?)
-    }
-
-    fn tokens(&self) -> MutexGuard<'_, BTreeMap<String, (String, Instant)>> {
-        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Builds the token request for `asked`. Credentials are chosen by that server and not by the
@@ -323,7 +319,7 @@ impl Origins {
         let request = self.source_client().get(url.clone());
         // Some registries answer 400, and no challenge, to an expired token.
         if let Some((token, _)) =
-            self.tokens().get(&token_scope(url)).filter(|(_, until)| Instant::now() < *until)
+            self.tokens.lock().get(&token_scope(url)).filter(|(_, until)| Instant::now() < *until)
         {
             return request.bearer_auth(token);
         }
@@ -369,7 +365,7 @@ impl Origins {
         if let Some(Credentials { username, password, .. }) = self.login_for(url) {
             secrets.extend([BASE64.encode(format!("{username}:{password}")), password.clone()]);
         }
-        secrets.extend(self.tokens().get(&token_scope(url)).map(|(token, _)| token.clone()));
+        secrets.extend(self.tokens.lock().get(&token_scope(url)).map(|(token, _)| token.clone()));
         secrets
     }
 

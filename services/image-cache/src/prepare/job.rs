@@ -1,16 +1,19 @@
 //! Preparations in progress: one for each key, whatever the number of callers.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+use strum::IntoStaticStr;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::catalogue::{Entry, Key};
 use crate::error::PrepareError;
 
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub(crate) enum Phase {
     Resolving,
     Queued,
@@ -21,15 +24,9 @@ pub(crate) enum Phase {
 }
 
 impl Phase {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Resolving => "resolving",
-            Self::Queued => "queued",
-            Self::Copying => "copying",
-            Self::Downloading => "downloading",
-            Self::Converting => "converting",
-            Self::Verifying => "verifying",
-        }
+    #[deprecated = "STRUM"]
+    pub(crate) const fn name(self) -> &'static str {
+        self.into_str()
     }
 }
 
@@ -190,7 +187,7 @@ impl Jobs {
         project: Option<&str>,
         begin: impl FnOnce() -> Result<Begun, E>,
     ) -> Result<Joined, E> {
-        let mut jobs = self.lock();
+        let mut jobs = self.0.lock();
         if let Some(progress) = jobs.get(key) {
             progress.share_with(project);
             return Ok(Joined::Job(progress.join(is_awaited)));
@@ -212,7 +209,7 @@ impl Jobs {
         key: &Key,
         publish: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut jobs = self.lock();
+        let mut jobs = self.0.lock();
         publish()?;
         jobs.remove(key);
         Ok(())
@@ -225,16 +222,12 @@ impl Jobs {
         progress: &Progress,
         outcome: Result<Entry, PrepareError>,
     ) {
-        let mut jobs = self.lock();
+        let mut jobs = self.0.lock();
         // After `close_with`, the key may belong to a newer job.
         if jobs.get(key).is_some_and(|open| Arc::ptr_eq(&open.state, &progress.state)) {
             jobs.remove(key);
         }
         progress.finish(Arc::new(outcome));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Progress>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

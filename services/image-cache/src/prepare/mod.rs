@@ -9,7 +9,7 @@ mod remote;
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bessemer_image::boot::Boot;
@@ -17,6 +17,7 @@ use bessemer_image::digest::{Algorithm, Digest};
 use bessemer_image::format::{self, DiskFormat};
 use bessemer_image::pack::RawSource;
 use bessemer_image::permit::masked;
+use parking_lot::Mutex;
 use url::Url;
 
 pub(crate) use convert::{Output, Packed, Packing, RawDigest};
@@ -236,15 +237,11 @@ impl Preparation {
     /// Reports the progress of packing. The first report tells whether the digest is deferred.
     fn report_conversion(&self, done_bytes: u64, total_bytes: u64, may_defer_digest: bool) {
         self.progress.report(Phase::Converting, done_bytes, total_bytes);
-        let mut head_start = self.head_start();
+        let mut head_start = self.head_start.lock();
         if may_defer_digest && total_bytes >= convert::DEFERRED_BYTES_MIN && head_start.is_none() {
             *head_start =
                 HeadStart::begin(self.staged().0, Algorithm::for_raw(self.given(), false));
         }
-    }
-
-    fn head_start(&self) -> MutexGuard<'_, Option<HeadStart>> {
-        self.head_start.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Where pack and manifest are until they are published.
@@ -304,7 +301,7 @@ impl Preparation {
         catalogue
             .insert(key, id, entry.clone(), &staged.pack, &staged.manifest_file)
             .map_err(refused)?;
-        digests::start(&self.shared, entry, self.head_start().take());
+        digests::start(&self.shared, entry, self.head_start.lock().take());
         Ok(())
     }
 

@@ -14,6 +14,7 @@ use bessemer_image::digest::{Digest, Hasher};
 use bessemer_image::format::{DiskFormat, PROBE_BYTES};
 use bessemer_image::pack::SequentialSource;
 use bessemer_image::{SequentialReader, SourceFile};
+use bessemer_runtime::private_file;
 use bytes::{Bytes, BytesMut};
 use url::Url;
 
@@ -231,7 +232,7 @@ fn open_part(
         file.set_len(resumed_bytes)?;
         match etag {
             Some(etag) if resumed_bytes == 0 => {
-                durable::replace(&etag_path, &layout.staged(key, "etag"), etag.as_bytes())?;
+                private_file::replace(&etag_path, etag.as_bytes())?;
             }
             Some(_) | None => {}
         }

@@ -9,12 +9,12 @@ mod tests;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_proto::message;
 use bessemer_proto::v1::image_relay_service_server::ImageRelayService;
 use bessemer_proto::v1::{self, RelayPeer, UpdateRelayMemberRequest, UpdateRelayMemberResponse};
+use parking_lot::Mutex;
 use tonic::{Request, Response, Status};
 
 use self::chain::{Chain, Report};
@@ -101,7 +101,7 @@ impl ImageRelayService for Relay {
         &self,
         request: Request<UpdateRelayMemberRequest>,
     ) -> Result<Response<UpdateRelayMemberResponse>, Status> {
-        let mut tracker = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tracker = self.0.lock();
         let parent = tracker.update(request.into_inner(), Instant::now());
         Ok(Response::new(message!(UpdateRelayMemberResponse { parent })))
     }

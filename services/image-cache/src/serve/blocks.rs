@@ -3,10 +3,10 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 
 use bessemer_image::pack::{ChunkIndex, ManifestDigest};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 /// Lists kept, of 2 KiB each: those of 32 GiB of data in 64 MiB.
 const LISTS_KEPT: usize = 32 << 10;
@@ -24,11 +24,11 @@ impl BlockLists {
         make: impl FnOnce() -> io::Result<Vec<u8>>,
     ) -> io::Result<Bytes> {
         let key = (image, chunk);
-        if let Some(list) = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&key) {
+        if let Some(list) = self.0.lock().get(&key) {
             return Ok(list.clone());
         }
         let list = Bytes::from(make()?);
-        let mut lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lists = self.0.lock();
         if lists.len() >= LISTS_KEPT {
             // Lists in use are soon recomputed.
             lists.clear();

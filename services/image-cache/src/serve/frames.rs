@@ -11,6 +11,7 @@ use bessemer_image::pack::{
 };
 use bytes::Bytes;
 use futures::Stream;
+use strum::IntoStaticStr;
 
 use super::blocks::BlockLists;
 
@@ -23,7 +24,8 @@ pub(super) struct OpenPack {
 }
 
 /// A representation in which a pack is served.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub(super) enum View {
     /// The pack file itself.
     Pack,
@@ -34,13 +36,9 @@ pub(super) enum View {
 }
 
 impl View {
-    /// The metrics label.
+    #[deprecated = "STRUM"]
     pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Pack => "pack",
-            Self::Raw => "raw",
-            Self::Blocks => "blocks",
-        }
+        self.into_str()
     }
 }
 

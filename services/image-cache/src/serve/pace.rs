@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::reader::Client;
@@ -37,7 +38,7 @@ impl Pace {
     async fn turn(&self, bytes: usize) {
         let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let due = {
-            let mut sent_at = self.sent_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut sent_at = self.sent_at.lock();
             *sent_at = (*sent_at).max(Instant::now()) + cost;
             *sent_at - AHEAD
         };
@@ -80,7 +81,7 @@ impl Shares {
         if self.all.is_none() && self.client_bytes_per_second == 0 {
             return None;
         }
-        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lanes = self.lanes.lock();
         let known = lanes.get(&client).and_then(Weak::upgrade);
         let lane = known.unwrap_or_else(|| {
             let pace = Pace::of(self.client_bytes_per_second);
@@ -167,7 +168,7 @@ mod tests {
         // Four megabytes at eight a second.
         assert!(last >= 0.45, "{seconds:?}");
         assert!(first > 0.8 * last, "{seconds:?}");
-        assert!(shares.lanes.lock().unwrap().values().all(|lane| lane.strong_count() == 0));
+        assert!(shares.lanes.lock().values().all(|lane| lane.strong_count() == 0));
     }
 
     #[tokio::test]

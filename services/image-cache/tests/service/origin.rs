@@ -1,7 +1,7 @@
 //! A web server with files, ranges and ETags, that can cut, stall and change.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
@@ -11,6 +11,7 @@ use axum::routing::get;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode, header};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
@@ -78,7 +79,7 @@ impl Origin {
 
     /// Serves a file and returns its URL.
     pub(crate) fn put(&self, name: &str, served: Served) -> String {
-        self.files.served.lock().unwrap().insert(name.to_owned(), served);
+        self.files.served.lock().insert(name.to_owned(), served);
         format!("{}/{name}", self.url)
     }
 
@@ -93,12 +94,12 @@ impl Origin {
     }
 
     pub(crate) fn remove(&self, name: &str) {
-        self.files.served.lock().unwrap().remove(name);
+        self.files.served.lock().remove(name);
     }
 
     /// The requested ranges of a file. An empty string stands for the whole file.
     pub(crate) fn requests(&self, name: &str) -> Vec<String> {
-        let all = self.files.requests.lock().unwrap();
+        let all = self.files.requests.lock();
         let prefix = format!("{name} ");
         all.iter().filter_map(|request| request.strip_prefix(&prefix)).map(str::to_owned).collect()
     }
@@ -112,8 +113,8 @@ async fn serve(
 ) -> Response {
     let text = |name| headers.get(name).and_then(|value: &http::HeaderValue| value.to_str().ok());
     let range = text(header::RANGE).unwrap_or_default();
-    files.requests.lock().unwrap().push(format!("{name} {range}"));
-    let Some(served) = files.served.lock().unwrap().get(&name).cloned() else {
+    files.requests.lock().push(format!("{name} {range}"));
+    let Some(served) = files.served.lock().get(&name).cloned() else {
         return StatusCode::NOT_FOUND.into_response();
     };
     if let Some(location) = served.location {
@@ -130,7 +131,7 @@ async fn serve(
         return StatusCode::UNAUTHORIZED.into_response();
     }
     if served.refuses_ranges && !range.is_empty() {
-        files.served.lock().unwrap().insert(name, Served { cut_after: None, ..served });
+        files.served.lock().insert(name, Served { cut_after: None, ..served });
         return StatusCode::BAD_REQUEST.into_response();
     }
     let total = served.content.len();

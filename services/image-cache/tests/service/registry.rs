@@ -211,7 +211,7 @@ struct Guard {
     own_host: String,
     client: reqwest::Client,
     /// The numbers of the valid tokens.
-    tokens: Arc<std::sync::Mutex<Range<u64>>>,
+    tokens: Arc<parking_lot::Mutex<Range<u64>>>,
 }
 
 impl Guard {
@@ -232,7 +232,7 @@ impl Guard {
     }
 
     fn revoke_tokens(&self) {
-        let mut tokens = self.tokens.lock().unwrap();
+        let mut tokens = self.tokens.lock();
         tokens.start = tokens.end;
     }
 }
@@ -248,7 +248,7 @@ async fn guarded(State(guard): State<Guard>, request: Request, next: Next) -> Re
             StatusCode::FORBIDDEN.into_response()
         };
     }
-    let tokens = guard.tokens.lock().unwrap().clone();
+    let tokens = guard.tokens.lock().clone();
     if tokens.into_iter().any(|token| says(&format!("Bearer token-{token}"))) {
         let url = format!("http://{}{}", guard.registry, request.uri());
         let mut passed = guard.client.get(url);
@@ -275,7 +275,7 @@ async fn token(
     Query(asked): Query<std::collections::HashMap<String, String>>,
 ) -> String {
     assert_eq!(asked["scope"], "repository:os/b:pull");
-    let mut tokens = guard.tokens.lock().unwrap();
+    let mut tokens = guard.tokens.lock();
     tokens.end += 1;
     json!({"token": format!("token-{}", tokens.end - 1)}).to_string()
 }
@@ -359,10 +359,10 @@ async fn never_sends_token_to_other_registry() {
     let realm = known.put("token", Served { content, authorization, ..Served::default() });
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let stranger = listener.local_addr().unwrap().to_string();
-    let shown = Arc::new(std::sync::Mutex::new(Vec::new()));
+    let shown = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let seen = Arc::clone(&shown);
     let router = Router::new().fallback(move |request: Request| {
-        seen.lock().unwrap().extend(request.headers().get(header::AUTHORIZATION).cloned());
+        seen.lock().extend(request.headers().get(header::AUTHORIZATION).cloned());
         let challenge = format!(r#"Bearer realm="{realm}",scope="repository:private/x:pull""#);
         let headers = [(header::WWW_AUTHENTICATE, challenge)];
         std::future::ready((StatusCode::UNAUTHORIZED, headers).into_response())
@@ -383,7 +383,7 @@ async fn never_sends_token_to_other_registry() {
         assert_eq!(error_info(&error).0, "IMAGE_SOURCE_REFUSED", "{error}");
     }
     assert_eq!(known.requests("token").len(), 2);
-    assert!(shown.lock().unwrap().is_empty(), "{shown:?}");
+    assert!(shown.lock().is_empty(), "{shown:?}");
 }
 
 /// As public registries do, it requires a User-Agent, limits the rate, and answers 400 to an expired token.
@@ -455,10 +455,10 @@ async fn identity_token_is_exchanged_at_a_token_server_that_fails_at_first() {
     let registry = Registry::start();
     registry.put_image("os/b", "1", &[&disk(58)]).await;
     let behind = registry.host.clone();
-    let faults = Arc::new(std::sync::Mutex::new(vec![503, 429, 200]));
+    let faults = Arc::new(parking_lot::Mutex::new(vec![503, 429, 200]));
     let host = serve(move |own, head, form| {
         if head.uri.path() == "/token" {
-            if let Some(status) = faults.lock().unwrap().pop() {
+            if let Some(status) = faults.lock().pop() {
                 return (StatusCode::from_u16(status).unwrap(), "<html>").into_response();
             }
             if form.contains("service=r&grant_type=refresh_token&refresh_token=t") {

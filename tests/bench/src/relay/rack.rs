@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, ensure};
@@ -16,6 +16,7 @@ use bessemer_testkit::{
     Cluster, Cut, Host, Network, Options, PartitionedImage, binary, deployment_of, digest_of_file,
     prost_struct, verb, wait_for,
 };
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -93,8 +94,7 @@ impl Power {
 
 async fn follow_bmcs(power: Arc<Mutex<Vec<Power>>>, mut orders: mpsc::UnboundedReceiver<Switched>) {
     while let Some(Switched { machine, boots }) = orders.recv().await {
-        power.lock().unwrap_or_else(PoisonError::into_inner)[machine]
-            .switch(boots == Some(Boot::Cd));
+        power.lock()[machine].switch(boots == Some(Boot::Cd));
     }
 }
 
@@ -183,7 +183,7 @@ impl Rack {
             self.cluster.deploy(&name(number), self.deployment.clone()).await?;
         }
         wait_for("all machines on", TIMEOUT, async || {
-            let power = self.power.lock().unwrap_or_else(PoisonError::into_inner);
+            let power = self.power.lock();
             let on = power.iter().filter(|it| it.wants_agent).count();
             if on == case.machines { Ok(()) } else { Err(format!("{on} are")) }
         })
@@ -232,7 +232,7 @@ impl Rack {
 
     /// Starts a machine's agent, if its BMC has booted the ramdisk and none runs.
     fn boot(&self, number: usize) -> anyhow::Result<()> {
-        let power = &mut self.power.lock().unwrap_or_else(PoisonError::into_inner)[number];
+        let power = &mut self.power.lock()[number];
         if !power.wants_agent || power.agent.is_some() {
             return Ok(());
         }
@@ -264,7 +264,7 @@ impl Rack {
 
 impl Drop for Rack {
     fn drop(&mut self) {
-        let mut power = self.power.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut power = self.power.lock();
         power.iter_mut().for_each(|machine| machine.switch(false));
     }
 }

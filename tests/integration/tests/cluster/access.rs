@@ -13,6 +13,7 @@ use bessemer_runtime::tls::{Config, Transport};
 use bessemer_testkit::{Cluster, Options, binary, verb, wait_for};
 use reqwest::Method;
 use serde_json::Value;
+use strum::VariantArray;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -29,7 +30,7 @@ pub(crate) fn alone() -> Options {
 fn everybody(cluster: &Cluster) -> Vec<(Option<Identity>, Transport)> {
     let pki = cluster.pki.as_ref().unwrap();
     let mut everybody = Vec::new();
-    for role in Role::ALL {
+    for &role in Role::VARIANTS {
         let listens = matches!(role, Role::Member | Role::Conductor | Role::ImageCache);
         let more: &[&str] = if listens { &["--host", "127.0.0.1"] } else { &[] };
         let config = pki.issue(role.as_str(), "somebody", more).unwrap();

@@ -4,11 +4,12 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_proto::v1::{CreateNodeRequest, NodeSpec};
 use bessemer_testkit::{Cluster, IpmiSimulator, Options, prost_struct, wait_for};
+use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
 use rustix::pty::{OpenptFlags, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
@@ -45,7 +46,7 @@ impl Terminal {
         std::thread::spawn(move || {
             let mut bytes = [0; 1024];
             while let Ok(count @ 1..) = screen.read(&mut bytes) {
-                seen.lock().unwrap().extend(&bytes[..count]);
+                seen.lock().extend(&bytes[..count]);
             }
         });
         Self { keyboard, line, shown, program }
@@ -53,7 +54,7 @@ impl Terminal {
 
     async fn shows(&self, words: &str) {
         wait_for(&format!("`{words}` on the screen"), LIMIT, async || {
-            let shown = String::from_utf8_lossy(&self.shown.lock().unwrap()).into_owned();
+            let shown = String::from_utf8_lossy(&self.shown.lock()).into_owned();
             if shown.contains(words) { Ok(()) } else { Err(shown) }
         })
         .await

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::extract::{Query, State};
@@ -15,6 +15,7 @@ use axum::{Form, Router};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD as BASE64};
 use bessemer_testkit::Pki;
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 use ring::rand::SystemRandom;
@@ -99,7 +100,7 @@ impl IdentityProvider {
     pub(crate) fn change_key(&mut self) {
         self.key = new_key();
         let (x, y) = self.key.public_key().as_ref()[1..].split_at(32);
-        *self.told.keys.lock().unwrap() = vec![
+        *self.told.keys.lock() = vec![
             json!({"kty": "oct", "kid": "secret", "k": "c2VjcmV0"}),
             json!({"kty": "EC", "crv": "P-256", "use": "sig", "alg": "ES256", "kid": self.key_id(),
                 "x": BASE64.encode(x), "y": BASE64.encode(y)}),
@@ -127,7 +128,7 @@ impl IdentityProvider {
         let page = reqwest::Url::parse(page).unwrap();
         claims["nonce"] = page.query_pairs().find(|(key, _)| key == "nonce").unwrap().1.into();
         let token = self.token(&claims);
-        self.told.visitor.lock().unwrap().clone_from(&token);
+        self.told.visitor.lock().clone_from(&token);
         token
     }
 
@@ -177,7 +178,7 @@ async fn discovery(State(told): State<Arc<ProviderState>>) -> String {
 
 async fn keys(State(told): State<Arc<ProviderState>>) -> String {
     told.asked.fetch_add(1, Ordering::Relaxed);
-    json!({"keys": *told.keys.lock().unwrap()}).to_string()
+    json!({"keys": *told.keys.lock()}).to_string()
 }
 
 /// RFC 6749, 4.1.1 and 4.1.2.
@@ -185,10 +186,10 @@ async fn authorize(
     State(told): State<Arc<ProviderState>>,
     Query(asked): Query<Parameters>,
 ) -> Redirect {
-    let mut codes = told.codes.lock().unwrap();
+    let mut codes = told.codes.lock();
     let code = format!("code-{}", codes.len());
     let back = format!("{}?code={code}&state={}", asked["redirect_uri"], asked["state"]);
-    codes.insert(code, (asked, told.visitor.lock().unwrap().clone()));
+    codes.insert(code, (asked, told.visitor.lock().clone()));
     Redirect::to(&back)
 }
 
@@ -203,7 +204,7 @@ async fn token(
     if headers.get("authorization").is_none_or(|shown| *shown != *client) {
         return refused("invalid_client");
     }
-    let Some((asked, token)) = told.codes.lock().unwrap().remove(&shown["code"]) else {
+    let Some((asked, token)) = told.codes.lock().remove(&shown["code"]) else {
         return refused("invalid_grant");
     };
     let challenge = BASE64.encode(digest(&SHA256, shown["code_verifier"].as_bytes()));

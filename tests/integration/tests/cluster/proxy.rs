@@ -1,11 +1,12 @@
 //! Requests to servers outside the cluster, which only an HTTP proxy can reach.
 
 use std::io::Write;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::http::{HeaderMap, Uri};
 use bessemer_testkit::{Cluster, Options, with_partition_table};
+use parking_lot::Mutex;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::net::TcpListener;
@@ -29,7 +30,7 @@ impl Server {
         let recorded = Arc::clone(&requests);
         let router = Router::new().fallback(async move |uri: Uri, headers: HeaderMap| {
             let login = headers.get("authorization").map(|it| format!(" {}", it.to_str().unwrap()));
-            recorded.lock().unwrap().push(format!("{uri}{}", login.unwrap_or_default()));
+            recorded.lock().push(format!("{uri}{}", login.unwrap_or_default()));
             respond(uri.path())
         });
         tokio::spawn(async { axum::serve(listener, router).await.unwrap() });
@@ -37,7 +38,7 @@ impl Server {
     }
 
     fn take_requests(&self) -> Vec<String> {
-        std::mem::take(&mut self.requests.lock().unwrap())
+        std::mem::take(&mut self.requests.lock())
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_proto::v1::health_check::Kind;
@@ -16,6 +16,7 @@ use bessemer_testkit::{
     with_partition_table,
 };
 use futures::future::join_all;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -82,7 +83,7 @@ async fn systems() -> (String, Arc<Mutex<BTreeSet<String>>>) {
             let length = stream.read(&mut request).await.unwrap_or_default();
             let request = String::from_utf8_lossy(&request[..length]).into_owned();
             let name = request.split_whitespace().nth(1).unwrap_or_default().to_owned();
-            let is_first = all.lock().unwrap().insert(name);
+            let is_first = all.lock().insert(name);
             let code = if is_first { "503 Service Unavailable" } else { "200 OK" };
             let answer =
                 format!("HTTP/1.1 {code}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
@@ -170,7 +171,7 @@ async fn a_bad_image_stops_at_the_canary_and_a_good_one_survives_every_kill() {
     }
     let good = status(&cluster, "good").await.unwrap();
     assert_eq!((good.state.as_str(), good.failed_count), ("completed", 0), "{good:?}");
-    assert_eq!(asked.lock().unwrap().len(), names.len(), "every system was asked");
+    assert_eq!(asked.lock().len(), names.len(), "every system was asked");
     judge(&cluster, names.len()).await;
 }
 

@@ -2,7 +2,7 @@
 //! the agent.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_proto::v1::DeployNodeRequest;
@@ -16,6 +16,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 };
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::{self, ResourceSpans};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::Server;
@@ -42,7 +43,7 @@ impl TraceService for Collector {
             let instance = attribute(&resource, "service.instance.id");
             let spans = resource.scope_spans.into_iter().flat_map(|scope| scope.spans);
             let spans = spans.map(|span| (span, service.clone(), instance.clone()));
-            self.0.lock().unwrap().extend(spans);
+            self.0.lock().extend(spans);
         }
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }
@@ -82,7 +83,7 @@ async fn traced_cluster() -> (Cluster, Collector) {
 async fn tree(collector: &Collector, node: bessemer_proto::v1::Node, services: usize) -> Vec<Span> {
     let id: Uuid = node.status.unwrap().deployment.unwrap().id.parse().unwrap();
     wait_for("whole trace", Duration::from_secs(60), async || {
-        let mut spans = collector.0.lock().unwrap().clone();
+        let mut spans = collector.0.lock().clone();
         spans.retain(|it| it.0.trace_id == id.as_bytes());
         let ids: BTreeSet<_> = spans.iter().map(|it| &it.0.span_id).collect();
         assert_eq!(ids.len(), spans.len(), "a span was sent twice");
@@ -124,7 +125,7 @@ async fn a_cleaning_and_its_deployment_are_one_tree_with_a_link_to_the_caller() 
     client.provide_and_deploy_node(request).await.unwrap();
     let active = cluster.until_state("m", "active").await.unwrap();
     wait_for("the agent's span", Duration::from_secs(60), async || {
-        let spans = collector.0.lock().unwrap();
+        let spans = collector.0.lock();
         spans
             .iter()
             .any(|it| it.0.name == "agent.deploy.write_image")
@@ -180,7 +181,7 @@ async fn the_successor_of_a_killed_conductor_completes_the_trace() {
     cluster.deploy("m", spec).await.unwrap();
     let first = cluster.until_state("m", "deploy hold").await.unwrap().status.unwrap().conductor;
     wait_for("the first conductor's spans", Duration::from_secs(60), async || {
-        let spans = collector.0.lock().unwrap();
+        let spans = collector.0.lock();
         spans.iter().any(|it| it.0.name == "deploy.deploy").then_some(()).ok_or_else(String::new)
     })
     .await
@@ -219,8 +220,7 @@ async fn traces_reach_a_collector_by_https() {
     let cluster = Cluster::start(&options).await.unwrap();
     cluster.enrol("m", LARGE_DISK_BYTES).await.unwrap();
     wait_for("span", Duration::from_secs(60), async || {
-        let has_span =
-            collector.0.lock().unwrap().iter().any(|(_, service, _)| service == "bessemer-api");
+        let has_span = collector.0.lock().iter().any(|(_, service, _)| service == "bessemer-api");
         has_span.then_some(()).ok_or_else(|| "none".to_owned())
     })
     .await
@@ -241,8 +241,7 @@ async fn a_site_setting_gives_running_processes_a_collector() {
             .available_node(&format!("m{}", Uuid::new_v4().simple()), LARGE_DISK_BYTES)
             .await
             .unwrap();
-        let services: BTreeSet<_> =
-            collector.0.lock().unwrap().iter().map(|it| it.1.clone()).collect();
+        let services: BTreeSet<_> = collector.0.lock().iter().map(|it| it.1.clone()).collect();
         (services.len() == 4).then_some(()).ok_or_else(|| format!("{services:?}"))
     })
     .await

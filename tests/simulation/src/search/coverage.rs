@@ -5,6 +5,7 @@ use std::fmt;
 
 use bessemer_domain::node::ProvisionState;
 use bessemer_domain::{CommandBody, Event, SealedEvent, Subject};
+use strum::{VariantArray, VariantNames};
 
 use super::generate;
 use super::run::{Nodes, Role};
@@ -90,11 +91,11 @@ impl Coverage {
     #[must_use]
     pub fn unreached(&self) -> Vec<(&'static str, Vec<String>)> {
         let kinds = generate::KINDS.iter().map(|it| it.0).filter(|it| !self.kinds.contains(it));
-        let roles = Role::ALL.iter().filter(|it| !self.roles.contains(it));
-        let events = Event::NAMES
+        let roles = Role::VARIANTS.iter().filter(|it| !self.roles.contains(it));
+        let events = Event::VARIANTS
             .iter()
             .filter(|it| !WITHOUT_COMMAND.contains(it) && !self.events.contains(*it));
-        let states = ProvisionState::ALL.iter().filter(|it| !self.states.contains(it));
+        let states = ProvisionState::VARIANTS.iter().filter(|it| !self.states.contains(it));
         let steps = |ended| self.started.difference(ended).cloned().collect();
         vec![
             ("commands never accepted", kinds.map(str::to_owned).collect()),

@@ -8,6 +8,7 @@ mod links;
 use std::fmt;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -170,22 +171,14 @@ fn subnet(address: &str, netmask: Option<&str>) -> Result<(IpAddr, u8), NetworkD
         None => (address, netmask),
     };
     let address: IpAddr = address.parse().map_err(|_| wrong())?;
-    let longest = if address.is_ipv4() { 32 } else { 128 };
-    let prefix = match prefix.ok_or_else(wrong)? {
-        mask if mask.contains(['.', ':']) => prefix_of(mask.parse().map_err(|_| wrong())?),
-        length => length.parse().ok(),
+    let network = match prefix.ok_or_else(wrong)? {
+        mask if mask.contains(['.', ':']) => {
+            let length = ipnet::ip_mask_to_prefix(mask.parse().map_err(|_| wrong())?);
+            length.and_then(|length| IpNet::new(address, length))
+        }
+        length => IpNet::new(address, length.parse().map_err(|_| wrong())?),
     };
-    prefix.filter(|prefix| *prefix <= longest).map(|prefix| (address, prefix)).ok_or_else(wrong)
-}
-
-/// The prefix length of a netmask.
-fn prefix_of(mask: IpAddr) -> Option<u8> {
-    let (ones, total) = match mask {
-        IpAddr::V4(mask) => (u128::from(mask.to_bits()) << 96, 32),
-        IpAddr::V6(mask) => (mask.to_bits(), 128),
-    };
-    let length = ones.leading_ones();
-    (length == ones.count_ones() && length <= total).then(|| u8::try_from(length).ok()).flatten()
+    Ok((address, network.map_err(|_| wrong())?.prefix_len()))
 }
 
 impl fmt::Display for StaticNetwork {

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use strum::{EnumString, IntoStaticStr, VariantArray};
 
 use super::protection::{DeviceRules, for_devices};
 use super::root::{self, RootRequest};
@@ -13,15 +14,29 @@ use crate::inspection::Disk;
 use crate::model::{Problem, Reason};
 
 /// The effect of an order on a disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Default,
+    Serialize,
+    Deserialize,
+    EnumString,
+    IntoStaticStr,
+    VariantArray,
+)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Fate {
     /// The disk gets the system.
     Written,
     /// The disk is erased.
     Erased,
     /// A RAID step, a plug-in, a playbook or an installer may change it.
+    #[strum(serialize = "at risk")]
     AtRisk,
     /// No step writes to it.
     #[default]
@@ -31,20 +46,9 @@ pub enum Fate {
 }
 
 impl Fate {
-    /// All fates, the most destructive first.
-    pub const ALL: [Self; 5] =
-        [Self::Written, Self::Erased, Self::AtRisk, Self::Kept, Self::Protected];
-
-    /// The word that a preview shows.
-    #[must_use]
+    #[deprecated = "STRUM"]
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Written => "written",
-            Self::Erased => "erased",
-            Self::AtRisk => "at risk",
-            Self::Kept => "kept",
-            Self::Protected => "protected",
-        }
+        self.into_str()
     }
 
     /// Whether the disk may lose data.
@@ -207,7 +211,7 @@ fn follow_arrays(survey: &Survey, fates: &mut [Assignment]) {
         let of_arrays = |fate: &Fate| {
             fates.iter().find(|it| it.fate == *fate && arrays.contains(&&it.device)).cloned()
         };
-        if let Some(array) = Fate::ALL.iter().find_map(of_arrays) {
+        if let Some(array) = Fate::VARIANTS.iter().find_map(of_arrays) {
             let own = &mut fates[index];
             own.fate = array.fate;
             own.reason = match array.reason.as_str() {

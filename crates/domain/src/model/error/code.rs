@@ -2,11 +2,12 @@
 //! their doc comments.
 
 use serde::{Deserialize, Serialize};
+use strum::VariantArray;
 
 use super::Remedy;
 
 /// The canonical codes of `google.rpc.Code`, with their numbers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, VariantArray)]
 pub enum Category {
     Ok,
     Cancelled,
@@ -28,27 +29,6 @@ pub enum Category {
 }
 
 impl Category {
-    /// All categories, in the order of their numbers.
-    pub const ALL: [Self; 17] = [
-        Self::Ok,
-        Self::Cancelled,
-        Self::Unknown,
-        Self::InvalidArgument,
-        Self::DeadlineExceeded,
-        Self::NotFound,
-        Self::AlreadyExists,
-        Self::PermissionDenied,
-        Self::ResourceExhausted,
-        Self::FailedPrecondition,
-        Self::Aborted,
-        Self::OutOfRange,
-        Self::Unimplemented,
-        Self::Internal,
-        Self::Unavailable,
-        Self::DataLoss,
-        Self::Unauthenticated,
-    ];
-
     /// The usual HTTP status.
     #[must_use]
     pub const fn http_status(self) -> u16 {

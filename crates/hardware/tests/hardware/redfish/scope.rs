@@ -1,9 +1,10 @@
 //! The requests that a scope saves, and those that it must not.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bessemer_hardware::redfish::{Machine, Redfish};
 use bessemer_hardware::{Bmc, BootDevice, Scope, unclaimed};
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::server::{CD, ISO, SYSTEM, Server};
@@ -15,7 +16,7 @@ fn observed(server: &Server, redfish: &Redfish) -> (Machine, Requests) {
     let seen = Arc::clone(&requests);
     let mut machine = server.machine_with(redfish, json!({}));
     machine.enter(Scope::default().observed_by(move |it| {
-        seen.lock().unwrap().push(it.request.to_owned());
+        seen.lock().push(it.request.to_owned());
     }));
     (machine, requests)
 }
@@ -28,7 +29,7 @@ async fn later_work_reads_only_the_state_of_the_machine() {
     let (machine, requests) = observed(&server, &redfish);
     machine.identity().await.unwrap();
     machine.set_boot_device(BootDevice::Ramdisk, &unclaimed).await.unwrap();
-    let requests = requests.lock().unwrap().clone();
+    let requests = requests.lock().clone();
     let is_state = |path: &str| path == SYSTEM || path.contains("/VirtualMedia/");
     assert!(requests.iter().filter_map(|it| it.strip_prefix("GET ")).all(is_state), "{requests:?}");
     assert_eq!(server.shows(CD, "/Image"), ISO);
@@ -40,11 +41,11 @@ async fn identity_is_always_read_and_serves_the_change_that_follows() {
     let (machine, requests) = observed(&server, &Redfish::default());
     machine.identity().await.unwrap();
     server.bend(SYSTEM, "/UUID", json!("another"));
-    requests.lock().unwrap().clear();
+    requests.lock().clear();
     assert_eq!(machine.identity().await.unwrap().uuid, "another");
     machine.power_on(&unclaimed).await.unwrap();
     assert!(machine.is_on().await.unwrap());
-    let methods: Vec<_> = requests.lock().unwrap().iter().map(|it| it[..4].to_owned()).collect();
+    let methods: Vec<_> = requests.lock().iter().map(|it| it[..4].to_owned()).collect();
     assert_eq!(methods, ["GET ", "POST", "GET "]);
 }
 

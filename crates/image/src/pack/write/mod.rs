@@ -15,11 +15,11 @@ mod worker;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
+use parking_lot::Mutex;
 use raw_digest::{RawDigest, ToHash};
 use worker::{Claims, Encoded, Failure, Finished, Slot, work};
 

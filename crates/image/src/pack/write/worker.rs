@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::pack::encode::{ChunkEncoder, EncodeFailed};
 use crate::pack::manifest::{ChunkIndex, Entry};
@@ -48,7 +49,7 @@ pub(super) struct Claims {
 impl Claims {
     /// The next chunk, a slot, and the number of zero chunks from there on that are claimed with it.
     fn next(&self, source: &impl RawSource) -> Option<(ChunkIndex, Slot, u64)> {
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next.lock();
         if self.stopped.load(Ordering::Relaxed) || Some(next.1) == self.chunk_count {
             return None;
         }

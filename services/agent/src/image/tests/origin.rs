@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::StreamExt;
+use parking_lot::Mutex;
 
 /// Small enough to cut a response at any point.
 const PIECE_BYTES: usize = 16 * 1024;
@@ -78,38 +79,38 @@ impl Origin {
 
     /// Queues one fault for each of the next data requests.
     pub(super) fn add_faults(&self, faults: impl IntoIterator<Item = Fault>) {
-        self.inner.lock().unwrap().faults.extend(faults);
+        self.inner.lock().faults.extend(faults);
     }
 
     /// Flips the byte at `offset` of `path` the next `times` times it is sent.
     pub(super) fn damage(&self, path: &str, offset: usize, times: u32) {
-        self.inner.lock().unwrap().damage.push((path.to_owned(), offset, times));
+        self.inner.lock().damage.push((path.to_owned(), offset, times));
     }
 
     /// Like `damage`, for range requests only.
     pub(super) fn damage_ranges(&self, path: &str, offset: usize, times: u32) {
-        self.inner.lock().unwrap().damages_ranges_only = true;
+        self.inner.lock().damages_ranges_only = true;
         self.damage(path, offset, times);
     }
 
     /// Disables range support.
     pub(super) fn forget_ranges(&self) {
-        self.inner.lock().unwrap().knows_ranges = false;
+        self.inner.lock().knows_ranges = false;
     }
 
     /// Calls `watch` at each request for data from now on.
     pub(super) fn watch(&self, watch: impl Fn() + Send + 'static) {
-        self.inner.lock().unwrap().watcher = Some(Watcher(Box::new(watch)));
+        self.inner.lock().watcher = Some(Watcher(Box::new(watch)));
     }
 
     pub(super) fn served(&self) -> Vec<Served> {
-        self.inner.lock().unwrap().served.clone()
+        self.inner.lock().served.clone()
     }
 }
 
 async fn answer(State(inner): State<Arc<Mutex<Inner>>>, request: Request) -> Response {
     let path = request.uri().path().to_owned();
-    let mut inner = inner.lock().unwrap();
+    let mut inner = inner.lock();
     let Some(file) = inner.files.get(&path).cloned() else {
         return StatusCode::NOT_FOUND.into_response();
     };

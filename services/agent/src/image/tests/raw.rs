@@ -1,5 +1,7 @@
 //! Plain raw images.
 
+use strum::VariantArray;
+
 use super::*;
 
 pub(super) fn digest_of(raw: &[u8], algorithm: Algorithm) -> Digest {
@@ -23,7 +25,7 @@ pub(super) fn task(origin: &Origin, digest: Digest) -> WriteImageTask {
 async fn writes_and_verifies_raw_image() {
     let raw = partitioned_image(20);
     let origin = Origin::start([("/raw", raw.clone())]).await;
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::VARIANTS {
         let disk = used_disk(30);
         let digest = digest_of(&raw, algorithm);
         let report = write_to(disk.path(), task(&origin, digest)).await.unwrap();

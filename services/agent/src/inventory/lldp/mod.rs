@@ -4,10 +4,11 @@ mod socket;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_proto::v1::Neighbour;
+use parking_lot::Mutex;
 use socket::Socket;
 
 use super::{attribute, network_interfaces};
@@ -51,17 +52,13 @@ impl Neighbours {
             if let Some((index, length)) = socket.receive(&mut frame)
                 && let Some(neighbour) = parse(&frame[..length])
             {
-                self.heard.lock().unwrap_or_else(PoisonError::into_inner).insert(index, neighbour);
+                self.heard.lock().insert(index, neighbour);
             }
         }
     }
 
     pub(super) fn of(&self, interface: &str) -> Option<Neighbour> {
-        self.heard
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&index_of(interface)?)
-            .cloned()
+        self.heard.lock().get(&index_of(interface)?).cloned()
     }
 
     /// Whether a connected interface has no neighbour yet, and there is still time.

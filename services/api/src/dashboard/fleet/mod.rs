@@ -19,6 +19,7 @@ use bessemer_domain::node::{Node, ProvisionState};
 use bessemer_domain::{RequestError, State as ClusterState, Tip};
 use maud::{Markup, html};
 use serde::Deserialize;
+use strum::VariantArray;
 
 use self::view::View;
 use super::layout::{self, Page, Section, Tab};
@@ -199,7 +200,7 @@ fn filters(state: &ClusterState, search: &Search, view: &View) -> Markup {
                 @let count = nodes.iter().filter(|node| passes(name, state, node)).count();
                 (chip(name, style, count, html! { (title) }))
             }
-            @for state in ProvisionState::ALL {
+            @for state in ProvisionState::VARIANTS {
                 @let phase = Phase::of(*state);
                 @let title = html! { span.mark aria-hidden="true" { (phase.mark()) } (state) };
                 (chip(state.as_str(), phase.name(), *counts.get(state).unwrap_or(&0), title))

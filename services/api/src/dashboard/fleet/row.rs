@@ -7,6 +7,7 @@ use bessemer_domain::node::{HardwareType, Node, ProvisionState};
 use bessemer_domain::{State, Timestamp, plan};
 use bessemer_wire::{quantity, redact};
 use serde_json::{Value, json};
+use strum::VariantArray;
 
 use super::attention;
 use super::view::View;
@@ -14,7 +15,7 @@ use crate::dashboard::phase::Phase;
 
 /// All rows, and the list of states that they index.
 pub(super) fn snapshot(state: &State, view: &View) -> Value {
-    let states: Vec<_> = ProvisionState::ALL
+    let states: Vec<_> = ProvisionState::VARIANTS
         .iter()
         .map(|state| {
             let phase = Phase::of(*state);
@@ -36,7 +37,7 @@ pub(super) fn row(state: &State, view: &View, node: &Node) -> Value {
         }
         None => ("", 0, 0),
     };
-    let place = ProvisionState::ALL.iter().position(|known| *known == node.provision.state);
+    let place = ProvisionState::VARIANTS.iter().position(|known| *known == node.provision.state);
     let flags = u8::from(node.maintenance.is_some())
         | u8::from(node.last_error.is_some()) << 1
         | u8::from(Phase::of_node(node) == Phase::Failed) << 2

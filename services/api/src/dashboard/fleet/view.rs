@@ -9,6 +9,7 @@ use bessemer_domain::{Invalid, State};
 use bessemer_wire::filter::selector_from_proto;
 use bessemer_wire::redact;
 use serde_json::Value;
+use strum::VariantArray;
 
 use super::Search;
 
@@ -64,7 +65,7 @@ impl View {
         }
         let usable = extra.into_iter().filter(|key| key.parse::<NodeKey>().is_ok());
         let mut keys: Vec<_> = usable.take(EXTRA_KEYS_MAX).collect();
-        let fields = Field::ALL.iter().filter(|it| **it != Field::Name);
+        let fields = Field::VARIANTS.iter().filter(|it| **it != Field::Name);
         keys.extend(fields.map(|it| it.as_str().to_owned()));
         keys.extend(self.group.as_ref().map(ToString::to_string).filter(|it| !keys.contains(it)));
         keys

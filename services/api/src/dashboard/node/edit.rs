@@ -11,6 +11,7 @@ use bessemer_proto::v1;
 use bessemer_wire::json;
 use maud::html;
 use serde::Deserialize;
+use strum::VariantArray;
 use uuid::Uuid;
 
 use crate::dashboard::layout::{Page, Tab, input};
@@ -194,7 +195,7 @@ pub(super) fn page(
                 input type="hidden" name="version" value=(fields.version);
                 (input("Name", "name", &fields.name, ""))
                 @if id.is_none() {
-                    label.field { "Hardware type" select name="driver" { @for driver in HardwareType::ALL.iter().map(|it| it.as_str()) { option selected[fields.driver == driver] { (driver) } } } }
+                    label.field { "Hardware type" select name="driver" { @for driver in HardwareType::VARIANTS.iter().map(|it| it.as_str()) { option selected[fields.driver == driver] { (driver) } } } }
                     (input("MAC addresses", "mac_addresses", &fields.mac_addresses, "separated by spaces; read from a Redfish BMC if empty"))
                 }
                 @if id.is_none() || prefix(&fields.driver).is_some() {

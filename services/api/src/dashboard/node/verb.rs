@@ -3,6 +3,7 @@
 use bessemer_domain::node::{ProvisionState, Verb};
 use bessemer_domain::selector::queries::Impact;
 use bessemer_proto::v1;
+use strum::VariantArray;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
@@ -112,7 +113,7 @@ impl Action {
     }
 
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        Verb::ALL.iter().copied().map(Self::Provision).chain(Self::FIXED)
+        Verb::VARIANTS.iter().copied().map(Self::Provision).chain(Self::FIXED)
     }
 
     pub(super) fn named(name: &str) -> Option<Self> {
@@ -133,7 +134,8 @@ impl Action {
             v1::PowerState::Unspecified => &[Self::PowerOn, Self::PowerOff],
         };
         let maintenance = if status.maintenance { Self::EndMaintenance } else { Self::Maintain };
-        let verbs = Verb::ALL.iter().copied().map(Self::Provision).chain([Self::ProvideAndDeploy]);
+        let verbs =
+            Verb::VARIANTS.iter().copied().map(Self::Provision).chain([Self::ProvideAndDeploy]);
         verbs
             .chain(power.iter().copied())
             .chain([maintenance, Self::Delete])
@@ -148,7 +150,7 @@ mod tests {
 
     #[test]
     fn every_action_is_found_by_its_name() {
-        for action in Verb::ALL.iter().copied().map(Action::Provision).chain(Action::FIXED) {
+        for action in Verb::VARIANTS.iter().copied().map(Action::Provision).chain(Action::FIXED) {
             assert_eq!(Action::named(action.name()), Some(action));
         }
         assert_eq!(Action::named("explode"), None);

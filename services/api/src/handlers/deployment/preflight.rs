@@ -84,7 +84,7 @@ impl Api {
 
     /// The deploy ramdisks of the node's conductor, if it has reported them.
     pub(crate) fn ramdisks(&self, state: &State, node: &Node) -> Option<Ramdisks> {
-        let conditions = self.conditions.lock().expect("nothing panics while it holds the lock");
+        let conditions = self.conditions.lock();
         let condition = conditions.of(&state.owner(node)?.to_string(), Instant::now())?;
         condition.ramdisks.map(ramdisks_from_proto)
     }

@@ -6,6 +6,7 @@ use bessemer_domain::{ErrorKind, Event, EventRecord, Invalid, RequestError, Stat
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
 use bessemer_wire::event;
+use strum::VariantNames;
 
 use crate::handlers::reference::NodeReference;
 
@@ -68,10 +69,10 @@ pub(crate) fn undecodable(stored: &StoredEvent, error: &serde_json::Error) -> Re
 
 /// Refuses a type that no event has, and names the closest one.
 fn check_type(name: &str) -> Result<(), Invalid> {
-    if Event::NAMES.contains(&name) {
+    if Event::VARIANTS.contains(&name) {
         return Ok(());
     }
-    let closest = Event::NAMES.iter().min_by_key(|known| {
+    let closest = Event::VARIANTS.iter().min_by_key(|known| {
         strsim::levenshtein(known, &name.chars().take(64).collect::<String>().to_lowercase())
     });
     let reason = format!(

@@ -128,10 +128,12 @@ impl ProjectEvents {
 
 #[cfg(test)]
 mod tests {
+    use strum::VariantNames;
+
     use super::*;
 
     #[test]
     fn listed_types_exist() {
-        assert!(LESSEE_TYPES.iter().chain(&LABEL_TYPES).all(|name| Event::NAMES.contains(name)));
+        assert!(LESSEE_TYPES.iter().chain(&LABEL_TYPES).all(|name| Event::VARIANTS.contains(name)));
     }
 }

@@ -1,7 +1,7 @@
 //! Access tokens.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bessemer_access::{Identity, InvalidIdentity, RuleSource, SiteRules, TokenEntry};
@@ -10,6 +10,7 @@ use bessemer_domain::{ErrorKind, Invalid, RequestError, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::time;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 
 use super::parse_hash;
 use crate::handlers::api::{Api, now};
@@ -146,7 +147,7 @@ impl RuleSource for LedgerRules {
         Box::pin(async {
             let api = self.api.upgrade().ok_or(ErrorKind::Stopping)?;
             api.confirm_site().await?;
-            let mut applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut applied = self.applied.lock();
             let site = api.site();
             if !Arc::ptr_eq(&applied, &site) {
                 api.refresh_access();

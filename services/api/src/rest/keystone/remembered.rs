@@ -1,9 +1,9 @@
 //! Caches validated tokens, to avoid a call to Keystone for every request.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
@@ -36,7 +36,7 @@ impl TokenCache {
 
     /// The token's cached result, if it is still valid.
     pub(super) fn of(&self, token: &str, allow_expired: bool, now: Instant) -> Option<TokenInfo> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         let found = known.get(&self.digest(token))?;
         let until = if allow_expired { found.until } else { found.good_until };
         (now < until).then(|| found.token_info.clone())
@@ -50,7 +50,7 @@ impl TokenCache {
         good_for: Duration,
         now: Instant,
     ) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if known.len() >= TOKENS_MAX {
             known.retain(|_, known| now < known.until);
         }
@@ -101,7 +101,7 @@ mod tests {
         for number in 0..TOKENS_MAX + 5 {
             remembered.keep(&number.to_string(), token_info("a"), SECOND, now);
         }
-        assert_eq!(remembered.known.lock().unwrap().len(), 5);
+        assert_eq!(remembered.known.lock().len(), 5);
         assert!(remembered.of(&(TOKENS_MAX + 4).to_string(), false, now).is_some());
     }
 }

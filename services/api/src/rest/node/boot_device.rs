@@ -7,6 +7,7 @@ use axum::response::Response;
 use bessemer_domain::bmc::BootOnce;
 use bessemer_proto::v1;
 use serde_json::{Value, json};
+use strum::VariantArray;
 
 use super::{reference, set_field};
 use crate::handlers::api::Freshness;
@@ -46,7 +47,7 @@ pub(in crate::rest) async fn supported(
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     reference(&node)?.find(&rest.api.state(Freshness::Latest).await?)?;
-    let names: Vec<_> = BootOnce::ALL.iter().copied().map(name).collect();
+    let names: Vec<_> = BootOnce::VARIANTS.iter().copied().map(name).collect();
     Ok(answer::ok(&json!({ "supported_boot_devices": names })))
 }
 
@@ -61,7 +62,7 @@ pub(in crate::rest) async fn set(
     let given = |field: &str| request.get(field).unwrap_or(&Value::Null);
     let boot_device_persistent = flag("persistent", given("persistent"))? == Some(true);
     let wanted = text("boot_device", given("boot_device"))?;
-    let Some(device) = BootOnce::ALL.iter().find(|device| name(**device) == wanted) else {
+    let Some(device) = BootOnce::VARIANTS.iter().find(|device| name(**device) == wanted) else {
         let message = format!("boot_device `{wanted}` is not one of: pxe, disk, bios");
         return Err(Fault::bad_request(message));
     };

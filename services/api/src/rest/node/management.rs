@@ -8,6 +8,7 @@ use bessemer_domain::State;
 use bessemer_domain::bmc::{IndicatorState, Management, ManagementChange};
 use bessemer_proto::v1;
 use serde_json::{Value, json};
+use strum::VariantArray;
 
 use super::reference;
 use crate::handlers::api::Freshness;
@@ -53,7 +54,7 @@ pub(in crate::rest) async fn indicators(
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     management(&rest, &asked, &node).await?;
-    let states: Vec<_> = IndicatorState::ALL.iter().map(|state| state.as_str()).collect();
+    let states: Vec<_> = IndicatorState::VARIANTS.iter().map(|state| state.as_str()).collect();
     let path = format!("nodes/{node}/management/indicators/{INDICATOR}");
     let indicator = json!({
         "name": INDICATOR, "component": "system", "readonly": false, "states": states,

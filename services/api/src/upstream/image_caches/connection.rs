@@ -1,13 +1,14 @@
 //! Connections to image caches, and the detection of one that has gone silent.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bessemer_access::{ClusterChannel as Channel, OwnCluster};
 use bessemer_domain::site::Site;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use futures::FutureExt;
+use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Response, Status};
 use tonic_health::pb::HealthCheckRequest;
@@ -60,7 +61,7 @@ impl Pool {
     }
 
     pub(crate) fn of(&self, site: Arc<Site>) -> ImageCaches {
-        let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut caches = self.caches.lock();
         let connect = |url: &String| {
             let known = caches.iter().find(|cache| cache.url == *url).cloned();
             // The site's URLs were checked when they were set.

@@ -3,7 +3,7 @@
 mod projects;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{RawQuery, State};
@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -58,7 +59,7 @@ impl Keystone {
 
     /// The numbers of logins and validations.
     fn counts(&self) -> (usize, usize) {
-        let known = self.known.lock().unwrap();
+        let known = self.known.lock();
         (known.signed_in, known.asked)
     }
 }
@@ -73,7 +74,7 @@ async fn sign_in(State(known): State<Arc<Mutex<MockState>>>, body: String) -> Re
     if serde_json::from_str::<Value>(&body).unwrap() != expected {
         return StatusCode::UNAUTHORIZED.into_response();
     }
-    let mut known = known.lock().unwrap();
+    let mut known = known.lock();
     known.signed_in += 1;
     let token = format!("service-{}", known.signed_in);
     (StatusCode::CREATED, [("x-subject-token", token)], "{}").into_response()
@@ -84,7 +85,7 @@ async fn tell(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
-    let mut known = known.lock().unwrap();
+    let mut known = known.lock();
     if headers["x-auth-token"] != format!("service-{}", known.signed_in) {
         return StatusCode::UNAUTHORIZED.into_response();
     }
@@ -234,7 +235,7 @@ async fn cached_token_survives_keystone_outage() {
     }
     assert_eq!(keystone.counts(), (1, 1));
     // The service's token has expired, and is renewed transparently.
-    keystone.known.lock().unwrap().signed_in += 1;
+    keystone.known.lock().signed_in += 1;
     ironic.look("two", "/v1/nodes").await.expect(200);
     assert_eq!(keystone.counts(), (3, 2));
 

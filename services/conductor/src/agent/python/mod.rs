@@ -9,13 +9,14 @@ mod session;
 mod work;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayService;
 use bessemer_proto::v1::{RelayHeartbeatRequest, RelayInventoryRequest, RelayResponse};
 use bessemer_wire::to_status;
+use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status};
 
@@ -50,7 +51,7 @@ impl PythonAgentRelayService for PythonAgents {
     ) -> Result<Response<RelayResponse>, Status> {
         let heartbeat = request.into_inner();
         let node: NodeId = heartbeat.node_id.parse().map_err(to_status)?;
-        let mut by_node = self.by_node.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_node = self.by_node.lock();
         by_node.retain(|_, (_, task)| !task.is_finished());
         if by_node.get(&node).is_none_or(|(last, _)| *last != heartbeat) {
             let commands = Commands::new(&heartbeat).map_err(to_status)?;

@@ -9,7 +9,7 @@ mod transcript;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_domain::model::ids::NodeId;
@@ -21,6 +21,7 @@ use bessemer_proto::v1::console_response::Response as ConsoleMessage;
 use bessemer_proto::v1::{ConsoleOpened, ConsoleRequest, ConsoleResponse, OpenConsole};
 use bessemer_runtime::chain;
 use bessemer_wire::{console, to_status};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, split};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;

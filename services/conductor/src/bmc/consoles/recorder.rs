@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::collections::hash_map::Entry;
 use std::pin::pin;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::model::ids::NodeId;
@@ -39,7 +38,7 @@ impl Consoles {
             .look(|state| Destination::of(state, node).filter(|_| self.has(state, node)));
         if let Some(destination) = wanted
             && self.gate.cluster.has_lease()
-            && self.recorded().insert(node)
+            && self.recorded.lock().insert(node)
         {
             self.running.spawn(self.clone().record_to_end(node, destination));
         }
@@ -51,10 +50,6 @@ impl Consoles {
         if matches!(wanted, Some(Destination::System(_))) {
             self.record(node);
         }
-    }
-
-    fn recorded(&self) -> MutexGuard<'_, HashSet<NodeId>> {
-        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn record_to_end(self, node: NodeId, destination: Destination) {
@@ -88,7 +83,7 @@ impl Consoles {
             let pause = if error.is_retryable() { RETRY_PAUSE } else { REFUSED_PAUSE };
             timeout(pause, end.clone()).await.ok();
         }
-        self.recorded().remove(&node);
+        self.recorded.lock().remove(&node);
         self.record_system(node);
     }
 

@@ -4,7 +4,7 @@
 //! no crash and no takeover can add to the failures that the BMC counts.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bessemer_domain::RequestError;
@@ -15,6 +15,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::node::observation::Observation;
 use bessemer_hardware::{HardwareError, LoginAnswer};
 use bessemer_secrets::{KeyRing, stored_password};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::Gate;
@@ -42,7 +43,7 @@ pub(super) struct Turns(Mutex<HashMap<NodeId, Weak<tokio::sync::Mutex<()>>>>);
 
 impl Turns {
     fn of(&self, node: NodeId) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.0.lock();
         turns.retain(|_, turn| turn.strong_count() > 0);
         let turn = turns.get(&node).and_then(Weak::upgrade).unwrap_or_default();
         turns.insert(node, Arc::downgrade(&turn));

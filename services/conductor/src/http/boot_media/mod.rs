@@ -9,7 +9,7 @@ mod serve;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::Reason;
@@ -21,6 +21,7 @@ use bessemer_image::format::VERBATIM;
 use bessemer_proto::v1::{Image, ImageSpec, PrepareImageRequest, SourceAccess};
 use bessemer_runtime::trace::Trace;
 use iso::Layout;
+use parking_lot::Mutex;
 
 pub(crate) use serve::router;
 
@@ -126,7 +127,7 @@ impl BootMedia {
     /// The medium as it was last read, or else from the present sources.
     pub(crate) async fn open(&self, wanted: &Boot) -> Result<Arc<Medium>, PrepareError> {
         let known = {
-            let mut media = self.media.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut media = self.media.lock();
             media.retain(|_, (read_at, _)| read_at.elapsed() < IDLE_TIMEOUT);
             media.get_mut(&wanted.key()).map(|(read_at, medium)| {
                 *read_at = Instant::now();
@@ -165,7 +166,7 @@ impl BootMedia {
             }
         };
         let medium = Arc::new(medium);
-        let mut media = self.media.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut media = self.media.lock();
         media.insert(wanted.key(), (Instant::now(), Arc::clone(&medium)));
         Ok(medium)
     }

@@ -2,7 +2,7 @@
 //! because firmware and installers do not trust the cluster's CA.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -18,6 +18,7 @@ use bessemer_domain::node::Node;
 use bessemer_secrets::KeyRing;
 use bytes::Bytes;
 use http::StatusCode;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
@@ -129,7 +130,7 @@ impl KickstartServer {
             tracing::error!(node.id = %node.id, %reason, "no kickstart for an installer");
             (StatusCode::INTERNAL_SERVER_ERROR, reason.to_string())
         })?;
-        self.tokens().insert(node.id, token.clone());
+        self.tokens.lock().insert(node.id, token.clone());
         self.report(&node, &token, InstallerStatus::Fetched, String::new()).await?;
         Ok(text)
     }
@@ -155,7 +156,7 @@ impl KickstartServer {
         }
         tracing::info!(node.id = %node.id, status = said.agent_status.as_str(), message, "installer says");
         self.report(&node, &said.agent_token, said.agent_status, message).await?;
-        self.tokens().remove(&node.id);
+        self.tokens.lock().remove(&node.id);
         Ok(())
     }
 
@@ -179,7 +180,7 @@ impl KickstartServer {
 
     /// A new token, or the one that was given to an installer that has not begun yet.
     fn token(&self, node: &Node) -> Result<String, Refusal> {
-        let given = self.tokens().get(&node.id).cloned();
+        let given = self.tokens.lock().get(&node.id).cloned();
         let status = node.deployment.as_deref().and_then(Deployment::installer_status);
         match (&node.agent, given) {
             (None, _) => Ok(bessemer_random::hex::<32>()),
@@ -208,10 +209,6 @@ impl KickstartServer {
                 Err((StatusCode::SERVICE_UNAVAILABLE, reason))
             }
         }
-    }
-
-    fn tokens(&self) -> std::sync::MutexGuard<'_, HashMap<NodeId, String>> {
-        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

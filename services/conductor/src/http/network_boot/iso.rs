@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use axum::Extension;
@@ -198,7 +198,7 @@ impl DeployRamdisk {
         let file = File::open(&path)?;
         let metadata = file.metadata()?;
         let (changed, size_bytes) = (metadata.modified()?, metadata.len());
-        let mut known = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.places.lock();
         let place = match known.get(&path).copied() {
             Some((at, bytes, place)) if (at, bytes) == (changed, size_bytes) => place,
             Some(_) | None => find(&file, size_bytes)?,

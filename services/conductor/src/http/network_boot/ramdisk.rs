@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bessemer_domain::Invalid;
 use bessemer_domain::deployment::{DeployInterface, KernelAndRamdisk};
@@ -10,6 +10,8 @@ use bessemer_domain::identity::Architecture;
 use bessemer_domain::node::Node;
 use bessemer_domain::plan::PlanKind;
 use bessemer_runtime::tls::Transport;
+use parking_lot::Mutex;
+use strum::VariantArray;
 use tokio::sync::watch;
 
 use super::{FILES, iso};
@@ -66,8 +68,9 @@ impl DeployRamdisk {
         let iso = directory.join(iso::NAME);
         let has_iso = tokio::fs::try_exists(&iso).await.map_err(|error| unusable(&iso, &error))?;
         let has_bootc = tokio::fs::metadata(directory.join(BOOTC).join(RAMDISK)).await.is_ok();
-        let architectures = Architecture::ALL
-            .into_iter()
+        let architectures = Architecture::VARIANTS
+            .iter()
+            .copied()
             .filter_map(|it| Some((it, subdirectory(&directory, it)?)))
             .collect();
         let api_urls = watch::Sender::new(api_urls);

@@ -1,11 +1,12 @@
 //! HTTP health checks of deployed systems.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::site::Site;
 use bessemer_runtime::chain;
 use bessemer_runtime::proxy::ProxyChoice;
+use parking_lot::Mutex;
 use reqwest::Client;
 use reqwest::redirect::Policy;
 use tokio::sync::Semaphore;
@@ -31,7 +32,7 @@ impl HttpChecker {
     }
 
     fn client(&self, site: &Arc<Site>) -> reqwest::Result<Client> {
-        let mut kept = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.client.lock();
         if let Some((_, client)) = kept.as_ref().filter(|it| Arc::ptr_eq(&it.0, site)) {
             return Ok(client.clone());
         }

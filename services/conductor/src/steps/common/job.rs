@@ -1,7 +1,7 @@
 //! A step under a claim, its retries and its failures.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bessemer_domain::model::ids::{NodeId, PlanId};
@@ -11,6 +11,7 @@ use bessemer_domain::{Invalid, Reason};
 use bessemer_hardware::Scope;
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::Trace;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::step_times::Deadline;
@@ -164,11 +165,11 @@ impl Job {
 
     /// Sets the cause that is given if the step times out.
     pub(crate) fn explain_timeout(&self, message: String) {
-        *self.last_error.message.lock().unwrap_or_else(PoisonError::into_inner) = Some(message);
+        *self.last_error.message.lock() = Some(message);
     }
 
     pub(crate) fn last_error(&self) -> Option<String> {
-        self.last_error.message.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last_error.message.lock().clone()
     }
 
     /// Retries `attempt` until it succeeds or fails permanently. The step's deadline bounds it.

@@ -123,7 +123,7 @@ impl Group<'_> {
         };
         let name = format!("{}_{number}", if is_bmc_restarted { "needs_next" } else { "needs" });
         let names = checkpoint::remember(context, job, &name, decide).await?;
-        let named = |name: &String| Activation::ALL.into_iter().find(|it| it.as_str() == name);
+        let named = |name: &String| name.parse::<Activation>().ok();
         Ok(names.iter().filter_map(named).collect())
     }
 

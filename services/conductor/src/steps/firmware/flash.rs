@@ -14,6 +14,7 @@ use bessemer_domain::firmware::FirmwareImage;
 use bessemer_hardware::{Activation, FirmwareFile, Traces, Update, Written};
 use bessemer_image::permit::masked;
 use futures::{StreamExt, TryStreamExt};
+use strum::VariantArray;
 use tokio::time::{Instant, sleep};
 
 use super::target::Target;
@@ -77,8 +78,9 @@ pub(super) async fn write(
         staged,
         is_confirmed: checkpoint::find(context, job, &name("confirmed")).is_some(),
         is_unobserved: false,
-        demand: Activation::ALL
-            .into_iter()
+        demand: Activation::VARIANTS
+            .iter()
+            .copied()
             .find(|it| demand.iter().any(|name| name == it.as_str())),
     })
 }

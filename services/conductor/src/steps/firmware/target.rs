@@ -88,7 +88,7 @@ pub(super) async fn needed<'a>(
             read_back::note(context, job, format!("{name} skipped: it has version {before}"))
                 .await?;
         } else {
-            let role = Role::ALL.into_iter().find(|it| it.as_str() == role).unwrap_or_default();
+            let role = role.parse::<Role>().unwrap_or_default();
             targets.push(Target { index, image, role, before });
         }
     }

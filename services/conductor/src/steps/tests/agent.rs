@@ -1,6 +1,6 @@
 //! What the machine runs during a plan: an agent, or an installer.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
@@ -14,6 +14,7 @@ use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{self, AgentHello, Progress, TaskSucceeded};
 use bessemer_session::{RunningTask, Sessions, Wanted, step_of};
 use futures::StreamExt;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
@@ -111,7 +112,7 @@ pub(super) async fn install(world: &World, writes: &Writes) {
         world.apply(report).unwrap();
         sleep(WRITE_TIME).await;
     }
-    writes.lock().unwrap().push("installer".to_owned());
+    writes.lock().push("installer".to_owned());
 }
 
 struct Agent {
@@ -145,10 +146,10 @@ impl bessemer_session::Agent for Agent {
                 )
             )
         {
-            self.writes.lock().unwrap().push(step_of(wanted.task.as_ref()));
+            self.writes.lock().push(step_of(wanted.task.as_ref()));
             ends_at += WRITE_TIME;
         }
-        let write_count = self.writes.lock().unwrap().len() as u64;
+        let write_count = self.writes.lock().len() as u64;
         Running { wanted, ends_at, write_count, refuses_kernel: self.refuses_kernel }
     }
 

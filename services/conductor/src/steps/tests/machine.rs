@@ -1,9 +1,10 @@
 //! A machine that takes minutes to boot, and applies some changes only while it does.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_hardware::{Component, Disk, Firmware, Upkeep, Volume};
+use parking_lot::{Mutex, MutexGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::agent::{self, Writes};
@@ -107,7 +108,7 @@ impl Machine {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Hardware> {
-        self.hardware.lock().unwrap()
+        self.hardware.lock()
     }
 
     /// Returns whether the change waits for the next boot.

@@ -215,7 +215,7 @@ impl Programs for Link {
             entitled.await;
             self.world.check_sender(self.conductor, "playbook");
             let hardware = self.machine.lock();
-            let mut writes = hardware.state.writes.lock().unwrap();
+            let mut writes = hardware.state.writes.lock();
             // Playbooks are idempotent.
             writes.retain(|write| write != "playbook");
             writes.push("playbook".to_owned());

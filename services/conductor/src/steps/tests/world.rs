@@ -1,12 +1,13 @@
 //! The ledger, and the record of the calls that conductors make.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bessemer_domain::conductor::Registration;
 use bessemer_domain::model::ids::{ClusterId, CommandId, ConductorId, Incarnation, PortId};
 use bessemer_domain::node::{Node, NodeSpec};
 use bessemer_domain::plan::{PlanKind, Step};
 use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, State, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -73,7 +74,7 @@ impl World {
     }
 
     pub(super) fn log(&self) -> MutexGuard<'_, Log> {
-        self.log.lock().unwrap()
+        self.log.lock()
     }
 
     pub(super) fn sessions(&self) -> Sessions {

@@ -8,6 +8,7 @@ use bessemer_domain::deployment::{
 };
 use bessemer_domain::plan::RequestedStep;
 use serde_json::json;
+use strum::VariantArray;
 
 use super::nodes::{disk_hint, object};
 use crate::search::run::Run;
@@ -83,7 +84,7 @@ pub(super) fn deployment(run: &mut Run) -> Box<DeploymentSpec> {
         boot_timeout_seconds: run.chance(15).then_some(600),
         ..plain_deployment()
     };
-    let interfaces = [DeployInterface::ALL, &[DeployInterface::Direct; 8]].concat();
+    let interfaces = [DeployInterface::VARIANTS, &[DeployInterface::Direct; 8]].concat();
     spec.deploy_interface = run.pick(&interfaces);
     match spec.deploy_interface {
         DeployInterface::Direct if run.chance(15) => {

@@ -19,6 +19,7 @@ use bessemer_domain::selector::{Field, NodeKey};
 use bessemer_domain::tenant::queries::check_change;
 use bessemer_domain::{CommandBody, Subject};
 use serde_json::json;
+use strum::VariantArray;
 
 use super::deployments::{deployment, steps};
 use super::resources::allocation;
@@ -63,7 +64,7 @@ fn verb(run: &mut Run) -> Verb {
     let onward = [Verb::Rebuild, Verb::Deploy, Verb::Provide];
     let onward = onward.into_iter().find(|verb| allowed.contains(verb));
     match onward {
-        _ if allowed.is_empty() || run.chance(10) => run.pick(Verb::ALL),
+        _ if allowed.is_empty() || run.chance(10) => run.pick(Verb::VARIANTS),
         Some(verb) if run.chance(35) => verb,
         _ if run.chance(10) => Verb::Abort,
         _ => run.pick(&allowed),

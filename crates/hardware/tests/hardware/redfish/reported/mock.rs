@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -16,6 +16,7 @@ use bessemer_hardware::{
     unclaimed,
 };
 use bessemer_testkit::redfish::RedfishBmc;
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::net::TcpListener;
 
@@ -97,7 +98,7 @@ impl Mock {
 
     /// Sets a key of the node's `driver_info`.
     pub(super) fn configure(&self, key: &str, value: impl Into<Value>) {
-        self.driver_info.lock().unwrap().insert(key.to_owned(), value.into());
+        self.driver_info.lock().insert(key.to_owned(), value.into());
     }
 
     /// Handles the requests with this method whose path ends with `suffix`.
@@ -107,7 +108,7 @@ impl Mock {
         suffix: &'static str,
         mut handler: impl FnMut(&Sent, &RedfishBmc) -> Option<Response> + Send + 'static,
     ) {
-        self.handlers.lock().unwrap().push(Box::new(move |sent, bmc| {
+        self.handlers.lock().push(Box::new(move |sent, bmc| {
             (sent.method == method && sent.path.ends_with(suffix)).then(|| handler(sent, bmc))?
         }));
     }
@@ -139,20 +140,20 @@ impl Mock {
 
     /// The bodies of the requests with this method whose path ends with `suffix`.
     pub(super) fn bodies(&self, method: &str, suffix: &str) -> Vec<Value> {
-        let sent = self.sent.lock().unwrap();
+        let sent = self.sent.lock();
         let matching = sent.iter().filter(|it| it.method == method && it.path.ends_with(suffix));
         matching.map(|it| it.body.clone()).collect()
     }
 
     pub(super) fn orders(&self) -> Vec<String> {
-        let sent = self.sent.lock().unwrap();
+        let sent = self.sent.lock();
         let orders = sent.iter().filter(|it| it.method != "GET");
         orders.map(|it| format!("{} {} {}", it.method, it.path, it.body)).collect()
     }
 
     /// Makes the calls in order, and retries each as a conductor does.
     pub(super) async fn run(&self, calls: &[Call]) -> Outcome {
-        let info = self.driver_info.lock().unwrap().clone();
+        let info = self.driver_info.lock().clone();
         let by_http = calls.iter().any(|it| matches!(it, Call::BootIsoByHttp));
         let machine = Redfish::default().machine(&info).unwrap().with_http_boot(by_http);
         let mut shown = String::new();
@@ -220,8 +221,8 @@ async fn answer(State(mock): State<Mock>, request: Request) -> Response {
         body: serde_json::from_slice(&bytes).unwrap_or_default(),
     };
     // A later handler overrides an earlier one.
-    let own = mock.handlers.lock().unwrap().iter_mut().rev().find_map(|it| it(&sent, &mock.bmc));
-    mock.sent.lock().unwrap().push(sent);
+    let own = mock.handlers.lock().iter_mut().rev().find_map(|it| it(&sent, &mock.bmc));
+    mock.sent.lock().push(sent);
     if let Some(response) = own {
         return response;
     }
