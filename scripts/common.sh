@@ -45,13 +45,25 @@ cargo_tool() {
     echo "$prefix/bin/$1"
 }
 
-# last_release: prints the commit or tag of the newest release that tests/compat has frozen.
+# last_release: prints the commit or tag of the newest release that tests/release/compat has frozen.
 last_release() {
-    sed -n 's/^RELEASES = .*"\([^"]*\)",\?)$/\1/p' tests/compat/harness/releases.py
+    sed -n 's/^RELEASES = .*"\([^"]*\)",\?)$/\1/p' tests/release/compat/harness/releases.py
 }
 
-# skip REASON: reports a part of the running suite that cannot run. The whole run then fails.
-skip() {
-    echo "NOT RUN: $1" >&2
-    echo "$1" >>"${BESSEMER_SKIPS:-/dev/null}"
+# python_environment NAME PIP_ARGUMENT...: prints the programs' directory of an environment with
+# these packages, and installs it into target/tools on first use.
+python_environment() {
+    local argument key directory
+    key=$(for argument; do [[ -f $argument ]] && cat "$argument" || echo "$argument"; done | cksum)
+    directory=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/$1-${key%% *}")
+    mkdir -p "${directory%/*}"
+    (
+        flock 9
+        [[ ! -e $directory/.installed ]] || exit 0
+        python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
+        python3 -m venv --clear "$directory" &&
+            "$directory/bin/pip" install --quiet --disable-pip-version-check "${@:2}" &&
+            touch "$directory/.installed"
+    ) 9>"$directory.lock" >&2 || return
+    echo "$directory/bin"
 }

@@ -1,1 +1,1 @@
-"""Runs clusters and virtual machines for the Python tests. `runner.sh` makes it importable."""
+"""The harness of the Python tests: one cluster, one lab for virtual machines, and their tools."""

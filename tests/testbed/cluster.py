@@ -26,6 +26,8 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 TARGET = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target")
 BIN = Path(os.environ.get("BESSEMER_BIN") or TARGET / "debug").resolve()
 CACHE = "image-cache"
+# The address of a host that `bessemer init` sets up. Its ports are fixed.
+SITE_ADDRESS = "127.0.0.2"
 REST_RETRY_SECONDS = 30
 LOST_CONNECTION = ConnectionError, TimeoutError, IncompleteRead, ssl.SSLEOFError, ssl.SSLZeroReturnError
 
@@ -132,6 +134,29 @@ class Cluster(Processes):
         options += [f"--dashboard={self.address('dashboard')}", f"--data={self.dir}/dev"]
         self.serve("dev", [self.programs / "bessemer", "dev", *options])
         self.wait_until(lambda: "is up" in self.log("dev"), "bessemer dev to start")
+
+    def init(self, *options: object, name: str = "site", address: str = SITE_ADDRESS) -> Path:
+        """Runs `bessemer init` in place of the separate services, and returns the host's `etc`.
+
+        Commands then use the context that it has saved.
+        """
+        self.client_env = {"BESSEMER_CONTEXTS_FILE": str(self.dir / "contexts.toml")}
+        self.cli("init", "--address", address, "--dir", self.dir / name, *options)
+        self.ca_file = self.dir / name / "etc/ca.pem"
+        return self.ca_file.parent
+
+    def start_host(self, name: str = "site") -> None:
+        """Starts `bessemer serve` for a host that `init` has set up."""
+        self.serve(name, [self.programs / "bessemer", "serve", "--dir", self.dir / name])
+        self.wait_until(lambda: "ready" in self.log(name).splitlines(), f"host {name} to start")
+
+    def start_site(self) -> None:
+        """Sets up and starts a site of one host, with simulated machines."""
+        with (self.init("--no-start") / "conductor.toml").open("a") as config:
+            config.write(f'[fake]\nmachines_dir = "{self.dir}/machines"\n')
+            config.write(f'agent_program = "{self.programs}/bessemer-agent"\n')
+        self.start_host()
+        self.wait_until(lambda: any(it.get("online") for it in self.json("conductor", "list")), "the conductor")
 
     def is_online(self, conductor: str) -> bool:
         online = [each["id"] for each in self.json("conductor", "list") if each.get("online")]

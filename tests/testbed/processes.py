@@ -20,6 +20,8 @@ _prctl = ctypes.CDLL(None).prctl
 Command = Sequence[str | Path]
 Process = subprocess.Popen[bytes]
 
+_open: list["Processes"] = []
+
 
 def run(*command: str | Path, stdin: str = "", seconds: float = TIMEOUT) -> str:
     """Runs a tool that must succeed, and returns its standard output."""
@@ -49,6 +51,8 @@ class Processes(ExitStack):
         self._servers: dict[str, Process] = {}
         self._log_offsets: dict[str, int] = {}
         self.push(self._print_logs)
+        _open.append(self)
+        self.callback(_open.remove, self)
         # Unwind with KeyboardInterrupt: unittest treats SystemExit as a test error and continues.
         for number in (signal.SIGTERM, signal.SIGHUP):
             signal.signal(number, signal.default_int_handler)
@@ -121,10 +125,20 @@ class Processes(ExitStack):
         """Returns the output of the latest process of this name."""
         return (self.dir / f"{name}.log").read_bytes()[self._log_offsets.get(name, 0) :].decode(errors="replace")
 
+    def log_ends(self) -> list[tuple[str, str]]:
+        """Returns the name and the last lines of each log."""
+        logs = sorted(self.dir.glob("*.log"))
+        return [(path.name, "\n".join(self.log(path.stem).splitlines()[-30:])) for path in logs]
+
     def _print_logs(self, error_type: type[BaseException] | None, *_: object) -> None:
         if error_type and issubclass(error_type, Exception):
-            for path in sorted(self.dir.glob("*.log")):
-                print(f"--- {path.name}", *self.log(path.stem).splitlines()[-30:], sep="\n", file=sys.stderr)
+            for name, text in self.log_ends():
+                print(f"--- {name}", text, sep="\n", file=sys.stderr)
+
+
+def open_logs() -> list[tuple[str, str]]:
+    """Returns the ends of the logs of all groups of processes that are open."""
+    return [log for processes in _open for log in processes.log_ends()]
 
 
 def kill(process: Process) -> None:

@@ -5,7 +5,7 @@ import os
 import re
 from pathlib import Path
 
-from testbed import namespace
+from tests.testbed import namespace
 
 from .machines import NODES_MAX, RACK
 

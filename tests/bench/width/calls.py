@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 
 from google.protobuf import descriptor_pool, json_format, message_factory
 from google.protobuf.message import Message
-from testbed.processes import output
-from testbed.redfish import Json
+from tests.testbed.processes import output
+from tests.testbed.redfish import Json
 
 from bessemer import Client
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPSConnection
 from typing import Any, Self
 
-from testbed.checks import check
-from testbed.web import HEADERS
+from tests.testbed.checks import check
+from tests.testbed.web import HEADERS
 
 # A slow request is a result, so this only ends one that hangs.
 LIMIT_SECONDS = 1800

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from testbed.checks import wait_until
+from tests.testbed.checks import wait_until
 
 from .connection import LIMIT_SECONDS
 from .host import Host, Login

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
-from testbed.checks import check, wait_until
-from testbed.redfish import Json
+from tests.testbed.checks import check, wait_until
+from tests.testbed.redfish import Json
 
 from bessemer.v1.allocation_pb2 import (
     AllocateNodesRequest,

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import grpc
 from sdk.init_site import ADDRESS, Site
-from testbed.web import is_listening
+from tests.testbed.web import is_listening
 
 from bessemer import Client
 

@@ -9,10 +9,10 @@ from dataclasses import replace
 from http.client import HTTPConnection
 from pathlib import Path
 
-from testbed import web
-from testbed.cluster import REPOSITORY
-from testbed.processes import run
-from testbed.redfish import Json
+from tests.testbed import web
+from tests.testbed.cluster import REPOSITORY
+from tests.testbed.processes import run
+from tests.testbed.redfish import Json
 
 from .connection import LIMIT_SECONDS, REST_HEADERS, Connection
 from .machines import SAMPLE, SERVICED, SPARE, Machine
@@ -21,7 +21,7 @@ from .row import Context, Row
 from .table.common import provision, reaches
 from .values import identifiers
 
-PEER = REPOSITORY / "tests/ironic"
+PEER = REPOSITORY / "tests/peers/ironic"
 
 
 def install() -> Path:

@@ -4,7 +4,7 @@ import uuid
 from dataclasses import dataclass
 from ipaddress import IPv4Address
 
-from testbed.redfish import Json
+from tests.testbed.redfish import Json
 
 RACK = 40
 # The most nodes of one rollout or hand-over.

@@ -16,7 +16,7 @@ from functools import cache
 from ipaddress import IPv4Address
 from typing import cast
 
-from testbed.redfish import ROOT, SYSTEM, Json, Reply, Service, System, collection, link
+from tests.testbed.redfish import ROOT, SYSTEM, Json, Reply, Service, System, collection, link
 
 from .machines import FIRST_BMC, MOCK_PORT, Machine
 

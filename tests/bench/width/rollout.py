@@ -1,6 +1,6 @@
 """The steps that keep a firmware rollout waiting for the release of its canaries."""
 
-from testbed.checks import check
+from tests.testbed.checks import check
 
 from bessemer.v1.node_pb2 import GetNodeRequest
 from bessemer.v1.rollout_pb2 import GetRolloutRequest, ListRolloutsRequest, Rollout, SteerRolloutRequest

@@ -7,7 +7,7 @@ from enum import StrEnum
 from string import Template
 from typing import Any
 
-from testbed.checks import check
+from tests.testbed.checks import check
 
 from .connection import Connection
 from .fleet import Fleet

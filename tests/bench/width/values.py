@@ -1,6 +1,6 @@
 """The values for the `$names` in the table, at the fleet's current size."""
 
-from testbed.redfish import Json
+from tests.testbed.redfish import Json
 
 from .connection import Connection
 from .fleet import CONSOLE_LINES, CONSOLE_NODE, Fleet

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from testbed.checks import check
+from tests.testbed.checks import check
 
 from .connection import Connection
 

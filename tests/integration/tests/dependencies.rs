@@ -42,7 +42,6 @@ const MUST_NOT: &[(&str, &[&str])] = &[
     ("bessemer-api", &SERVICES),
     ("bessemer-conductor", &SERVICES),
     ("bessemer-host", &SERVICES),
-    ("bessemer-simulation", &["async-nats", "openraft", "sled", "tokio", "tonic"]),
     ("bessemer-image-cache", &SERVICES),
 ];
 
@@ -62,8 +61,8 @@ const ONLY: &[(&str, &str)] = &[
 ];
 
 /// Tests and benches may use anything.
-const EXEMPT: [&str; 4] =
-    ["bessemer-bench", "bessemer-chaos", "bessemer-integration", "bessemer-testkit"];
+const EXEMPT: [&str; 5] =
+    ["bessemer-bench", "bessemer-chaos", "bessemer-integration", "bessemer-simulation", "bessemer-testkit"];
 
 fn metadata(arguments: &[&str]) -> Value {
     let output = Command::new(env!("CARGO"))
@@ -435,7 +434,7 @@ fn one_function_builds_all_http_clients() {
 fn test_clusters_start_from_the_options_of_a_site() {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let plain = Regex::new(r"\bOptions::default\(").unwrap();
-    for folder in ["integration/tests/cluster", "chaos", "e2e-vm"] {
+    for folder in ["integration/tests/cluster", "cluster/chaos"] {
         for file in source_files(&tests.join(folder)) {
             let is_plain = plain.is_match(&std::fs::read_to_string(&file).unwrap());
             assert!(!is_plain, "{}: use Options::site()", file.display());

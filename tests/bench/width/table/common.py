@@ -1,6 +1,6 @@
 """Calls and steps that several parts of the table use."""
 
-from testbed.redfish import Json
+from tests.testbed.redfish import Json
 
 from ..calls import rest, until
 from ..row import Call, Step

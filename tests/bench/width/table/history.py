@@ -1,6 +1,6 @@
 """Events, backups and restores."""
 
-from testbed.redfish import Json
+from tests.testbed.redfish import Json
 
 from bessemer import Client
 

@@ -1,6 +1,6 @@
 """Pages, and reads of the whole fleet."""
 
-from testbed.redfish import Json
+from tests.testbed.redfish import Json
 
 from bessemer import Client
 from bessemer.v1.node_pb2 import ListNodesRequest

@@ -1,5 +1,5 @@
 //! Glance as an image source. The server answers as Keystone 30 and Glance 33 do in
-//! `tests/ironic/run-glance`.
+//! `tests/peers/ironic/run-glance`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};

@@ -54,14 +54,14 @@ async fn ironic_clients_work_unchanged() {
     let cluster = Cluster::start(&options).await.unwrap();
     let by_command = deployment(&cluster, "by-command", Uuid::new_v4(), 1);
     let url = vec![cluster.rest_url(1).unwrap()];
-    script(&cluster, "tests/ironic/session.py", url.clone(), &by_command).await;
+    script(&cluster, "tests/peers/ironic/session.py", url.clone(), &by_command).await;
     let machine = Uuid::new_v4();
     let simulator = RedfishSimulator::start(1).unwrap();
     let mut switched = simulator.switched();
     let mut by_sdk = deployment(&cluster, "by-sdk", machine, 2);
     by_sdk["bmc"] = simulator.bmcs()[0].address.as_str().into();
     by_sdk["iso"] = "http://images.example/live.iso".into();
-    script(&cluster, "tests/ironic/sdk.py", url, &by_sdk).await;
+    script(&cluster, "tests/peers/ironic/sdk.py", url, &by_sdk).await;
     let boots: Vec<_> =
         std::iter::from_fn(|| switched.try_recv().ok()).filter_map(|it| it.boots).collect();
     assert_eq!(boots, [Boot::Cd]);

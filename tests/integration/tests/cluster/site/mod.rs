@@ -1,4 +1,4 @@
-//! Sites of `bessemer init` and `serve`, on loopback. `tests/site` runs them under systemd.
+//! Sites of `bessemer init` and `serve`, on loopback. `tests/site/systemd` runs them under systemd.
 
 mod backups;
 mod clocks;

@@ -131,7 +131,7 @@ async fn an_invented_bmc_passes_every_operation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the suite vendors"]
+#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the shard full-7"]
 async fn recorded_bmcs_pass_whatever_they_offer() {
     qualify::check_archives();
     let rows = rows(recorded_bmcs()).await;

@@ -127,7 +127,7 @@ async fn names_of_an_invented_bmc_are_stable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the suite vendors"]
+#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the shard full-7"]
 async fn names_of_recorded_bmcs_are_stable() {
     let read = |(name, file)| (name, fs::read_to_string(file).unwrap());
     check(recordings(".json").into_iter().map(read).collect()).await;

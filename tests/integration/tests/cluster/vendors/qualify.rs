@@ -204,7 +204,7 @@ async fn check_recording((name, recorded): (String, Recorded)) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the suite qualify-bmcs"]
+#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the shard full-7"]
 async fn recorded_bmcs_are_qualified_and_restored() {
     let results = stream::iter(recorded_bmcs()).map(check_recording).buffer_unordered(3);
     let wrong = results.concat().await;
@@ -309,7 +309,7 @@ async fn archive_has_every_request_and_no_planted_identifier() {
 
 #[test]
 fn archive_of_0_3_opens() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../compat/frozen/37c133d1/qualify.tar.gz");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../release/compat/frozen/37c133d1/qualify.tar.gz");
     let archive = Archive::open(file.as_ref()).unwrap();
     assert!(!archive.requests.is_empty());
     assert!(Recorded::new(archive.tree).system.starts_with("/redfish/v1/Systems/"));

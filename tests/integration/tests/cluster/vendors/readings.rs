@@ -49,7 +49,7 @@ async fn unchanged_reading_only_reads_and_makes_no_event() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the suite vendors"]
+#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the shard full-7"]
 async fn recorded_bmcs_need_the_documented_requests_for_a_reading() {
     let parse = |(name, file)| (name, Tree::parse(&fs::read(file).unwrap()).unwrap());
     let rows = rows(recordings(".json").into_iter().map(parse).collect()).await;

@@ -1,0 +1,1 @@
+"""The core alone: the simulation, the searches and the fuzz targets."""

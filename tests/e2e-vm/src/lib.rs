@@ -1,1 +1,0 @@
-//! A test on virtual machines; see `vm/` and `run`.

@@ -1,0 +1,1 @@
+"""Virtual machines that boot the deploy ramdisk."""

@@ -1,0 +1,1 @@
+"""Other programs that Bessemer works with, or replaces."""

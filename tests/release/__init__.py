@@ -1,0 +1,1 @@
+"""Earlier releases, upgrades, and the files and scripts of a release."""

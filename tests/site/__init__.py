@@ -1,0 +1,1 @@
+"""Installed sites: the package, systemd, containers and Kubernetes."""
