@@ -5,23 +5,21 @@ new emulator. docs/reference/benchmarks.md has the method.
 """
 
 import argparse
-import sys
-import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
 from http import HTTPStatus
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
-from counting_bmc import PASSWORD, SYSTEM, USER, Emulator, MachineState, Proxy, Request, serve_in_thread
-from import_site import Api, Ironic
-from tests.testbed.checks import Failure, check
+from tests.cluster.model.server import serve
+from tests.testbed import tools
+from tests.testbed.checks import check
 from tests.testbed.cluster import Cluster
 from tests.testbed.processes import Processes, run
-from tests.testbed.web import LOOPBACK
+from tests.testbed.web import Response
+
+from .counting_bmc import PASSWORD, SYSTEM, USER, Emulator, MachineState, Proxy, Request
+from .ironic_server import Api, Ironic
 
 PRODUCTS = ("bessemer", "ironic")
 NODE = "machine"
@@ -75,35 +73,24 @@ class Measurement:
 Results = dict[Phase, Measurement]
 
 
-class IsoHandler(SimpleHTTPRequestHandler):
-    def handle(self) -> None:
-        # A client that only checks that the ISO exists closes the connection early.
-        with suppress(ConnectionError):
-            super().handle()
-
-    def log_message(self, format: str, *args: object) -> None:
-        pass
-
-
-def serve_iso(owner: ExitStack) -> str:
+def serve_iso(owner: Processes) -> str:
     """Serves a small ISO, which nothing boots, and returns its URL."""
-    directory = Path(owner.enter_context(tempfile.TemporaryDirectory(prefix="bessemer-iso-")))
-    (directory / "README").write_text("The fake system boots nothing.\n")
-    run("xorriso", "-as", "mkisofs", "-quiet", "-o", directory / "live.iso", directory / "README")
-    server = ThreadingHTTPServer((LOOPBACK, 0), partial(IsoHandler, directory=str(directory)))
-    return f"{serve_in_thread(owner, server)}/live.iso"
+    tools.packages("xorriso:xorriso")
+    iso, readme = owner.dir / "live.iso", owner.dir / owner.write("README", "The fake system boots nothing.\n")
+    run("xorriso", "-as", "mkisofs", "-quiet", "-o", iso, readme)
+    return serve(owner, lambda *_: Response(200, iso.read_bytes())) + "/live.iso"
 
 
 @contextmanager
-def start(product: str) -> Iterator[tuple[Api, Emulator]]:
+def start(product: str) -> Iterator[tuple[Processes, Api]]:
     if product == "ironic":
         with Processes() as processes:
-            yield Ironic(processes, overrides=IRONIC_OVERRIDES).api, Emulator(processes)
+            yield processes, Ironic(processes, overrides=IRONIC_OVERRIDES).api
     else:
         # Both products are measured alike: without TLS and fast track.
         with Cluster(tls=False) as cluster:
             cluster.start_all(conductor=CONDUCTOR_SETTINGS)
-            yield Api(cluster.rest_url), Emulator(cluster)
+            yield cluster, Api(cluster.rest_url)
 
 
 def create_node(api: Api, address: str) -> None:
@@ -152,10 +139,11 @@ def verify_requests(phase: Phase, requests: list[Request]) -> None:
         check(changes[-1].path.endswith("ComputerSystem.Reset"), f"{changes[-1]} came after the power-on")
 
 
-def measure(product: str, proxy: Proxy, iso: str, delay_seconds: float, trace: bool) -> Results:
+def measure(product: str, delay_seconds: float, trace: bool = False) -> Results:
     """Takes one node through all phases. Only the requests of the deployment are delayed."""
     results = {}
-    with start(product) as (api, emulator):
+    with start(product) as (owner, api):
+        emulator, proxy, iso = Emulator(owner), Proxy(owner), serve_iso(owner)
         proxy.emulator_port = emulator.port
         # Any request that the creation causes counts for the first phase.
         create_node(api, proxy.url)
@@ -198,7 +186,7 @@ def report(counted: dict[str, Results], delayed: dict[str, Results], delay_secon
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="run-bmc-requests", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python3 -m tests.peers.ironic.bmc_requests", description=__doc__)
     parser.add_argument("--only", choices=PRODUCTS, help="measure one product")
     parser.add_argument(
         "--delay",
@@ -215,15 +203,10 @@ def main() -> None:
         parser.error(f"--delay must be between 0 and {MAX_DELAY_SECONDS} seconds")
 
     counted, delayed = {}, {}
-    with ExitStack() as stack:
-        proxy, iso = Proxy(stack), serve_iso(stack)
-        for product in [options.only] if options.only else PRODUCTS:
-            try:
-                counted[product] = measure(product, proxy, iso, 0, options.trace)
-                if options.delay:
-                    delayed[product] = measure(product, proxy, iso, options.delay, trace=False)
-            except Failure as failure:
-                sys.exit(f"{product}: {failure}")
+    for product in [options.only] if options.only else PRODUCTS:
+        counted[product] = measure(product, 0, options.trace)
+        if options.delay:
+            delayed[product] = measure(product, options.delay)
     report(counted, delayed, options.delay)
 
 

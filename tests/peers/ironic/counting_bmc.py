@@ -1,10 +1,6 @@
 """A Redfish BMC for benchmarks: sushy-tools with one fake system, behind a proxy that records and delays requests."""
 
-# The OpenStack packages are not installed where mypy runs.
-# mypy: disable-error-code="import-not-found"
-
 import base64
-import os
 import threading
 import time
 from contextlib import ExitStack, closing
@@ -13,8 +9,7 @@ from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-import bcrypt
-from tests.testbed import web
+from tests.testbed import tools, web
 from tests.testbed.checks import check, wait_until
 from tests.testbed.processes import Processes
 
@@ -22,6 +17,8 @@ from tests.testbed.processes import Processes
 SYSTEM = "/redfish/v1/Systems/27946b59-9e44-4fa7-8e91-f3527a1ef094"
 USER = "admin"
 PASSWORD = "benchmark-password"
+# The emulator checks this bcrypt hash at each request, so it has the lowest cost.
+PASSWORD_HASH = "$2b$04$9W821/tXOSMlo2u1jLrA.uRmtGLQp3t3Lf.qvwjnC42S9CPI5fcPS"
 
 # The emulator executes this file as Python.
 EMULATOR_CONFIG = """\
@@ -57,14 +54,6 @@ class MachineState:
     media: tuple[str, ...]
 
 
-def serve_in_thread(owner: ExitStack, server: ThreadingHTTPServer) -> str:
-    """Runs a server until `owner` closes, and returns its URL."""
-    owner.enter_context(server)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    owner.callback(server.shutdown)
-    return f"http://{web.LOOPBACK}:{server.server_port}"
-
-
 class Emulator:
     """Starts sushy-tools. Its methods bypass the proxy, so their requests are not counted."""
 
@@ -72,13 +61,12 @@ class Emulator:
         self.port = web.reserve_port(processes)
         home = processes.dir / "emulator"
         home.mkdir()
-        # The emulator checks the hash at each request, so it has the lowest cost.
         users = home / "users"
-        users.write_text(f"{USER}:{bcrypt.hashpw(PASSWORD.encode(), bcrypt.gensalt(4)).decode()}\n")
+        users.write_text(f"{USER}:{PASSWORD_HASH}\n")
         config = home / "emulator.conf"
         config.write_text(EMULATOR_CONFIG.format(host=web.LOOPBACK, port=self.port, state=str(home), users=str(users)))
         # It downloads inserted media into TMPDIR.
-        processes.serve("emulator", [os.environ["SUSHY_EMULATOR"], "--config", config], {"TMPDIR": str(home)})
+        processes.serve("emulator", [tools.sushy_emulator(), "--config", config], {"TMPDIR": str(home)})
         processes.wait_until(lambda: web.is_listening(self.port), "the emulator to listen")
 
     def get(self, path: str) -> web.Response:
@@ -109,7 +97,10 @@ class Proxy(ThreadingHTTPServer):
         self._lock = threading.Lock()
         self._requests: list[Request] = []
         self._last_response = time.monotonic()
-        self.url = serve_in_thread(owner, self)
+        self.url = f"http://{web.LOOPBACK}:{self.server_port}"
+        owner.enter_context(self)
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+        owner.callback(self.shutdown)
 
     def begin(self, request: Request) -> None:
         with self._lock:

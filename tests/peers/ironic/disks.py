@@ -1,15 +1,56 @@
-"""Reads the disk of a simulated machine with standard tools, independently of Bessemer's own parsers."""
+"""Builds small images, and reads simulated machines' disks with standard tools instead of Bessemer's parsers."""
 
-import subprocess
+import json
+import random
 import tempfile
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from glance_images import SECTOR_BYTES, Image, partitions
+from tests.testbed.processes import run
 
+MIB = 1 << 20
+SECTOR_BYTES = 512
 # ECMA-119: the primary volume descriptor is at 32 KiB, and its volume identifier at offset 40.
 LABEL_OFFSET = 32768 + 40
 CONFIG_DRIVE_LABEL = b"config-2"
+
+
+@dataclass(frozen=True)
+class Image:
+    """An image file, and the bytes that a deployment must write to the image's root partition."""
+
+    file: Path
+    disk_format: str
+    root: bytes
+
+
+def whole_disk(home: Path, name: str, disk_format: str = "qcow2") -> Image:
+    """Builds a disk with an MBR and one partition, `root`. The content depends on `name`, so no two images match."""
+    root = random.Random(name).randbytes(2 * MIB)
+    raw = home / f"{name}.raw"
+    raw.write_bytes(b"\xeb\x63\x90".ljust(MIB, b"\0") + root + bytes(MIB))
+    run("sfdisk", "--quiet", "--no-reread", "--no-tell-kernel", raw, stdin="label: dos\n1MiB,2MiB,L,*\n")
+    file = home / f"{name}.{disk_format}"
+    if file != raw:
+        run("qemu-img", "convert", "-f", "raw", "-O", disk_format, raw, file)
+    return Image(file, disk_format, root)
+
+
+def file_system(home: Path, name: str) -> Image:
+    """Builds a raw partition image: an ext4 file system with an EFI boot loader."""
+    tree, file = home / f"{name}.tree", home / f"{name}.ext4"
+    loader = tree / "boot/efi/EFI/BOOT/BOOTX64.EFI"
+    loader.parent.mkdir(parents=True)
+    loader.write_bytes(random.Random(name).randbytes(100_000))
+    file.write_bytes(bytes(16 * MIB))
+    run("mke2fs", "-q", "-F", "-t", "ext4", "-d", tree, file)
+    return Image(file, "raw", file.read_bytes())
+
+
+def partitions(disk: Path) -> list[dict[str, Any]]:
+    """Returns the partition table entries in the format of `sfdisk --json`."""
+    return list(json.loads(run("sfdisk", "--json", disk))["partitiontable"]["partitions"])
 
 
 def named_partitions(disk: Path) -> dict[str, dict[str, Any]]:
@@ -36,9 +77,7 @@ def iso_files(iso: bytes) -> dict[str, bytes]:
     with tempfile.TemporaryDirectory(prefix="iso-") as directory:
         volume, tree = Path(directory) / "volume.iso", Path(directory) / "tree"
         volume.write_bytes(iso)
-        command: list[str | Path] = ["xorriso", "-osirrox", "on", "-indev", volume, "-extract", "/", tree]
-        process = subprocess.run(command, capture_output=True, text=True)
-        assert process.returncode == 0, process.stderr
+        run("xorriso", "-osirrox", "on", "-indev", volume, "-extract", "/", tree)
         return {str(path.relative_to(tree)): path.read_bytes() for path in tree.rglob("*") if path.is_file()}
 
 

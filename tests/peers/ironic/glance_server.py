@@ -1,28 +1,17 @@
-"""Starts a real Glance (file store, SQLite) and Swift's temporary URL middleware on loopback, and runs a command.
+"""A real Glance (file store, SQLite) and Swift's temporary URL middleware, on loopback."""
 
-    glance_server.py COMMAND...
-
-Runs under keystone.py, which provides `OS_AUTH_URL` and the administrator's `OS_PASSWORD`. Glance is registered in
-Keystone's catalog. The command receives these additional environment variables:
-
-    SWIFT_URL, SWIFT_ACCOUNT, SWIFT_CONTAINER, SWIFT_TEMP_URL_KEY    the settings for temporary URLs
-    GLANCE_STORE                                                     the file store's directory
-    GLANCE_LOG, SWIFT_LOG                                            the servers' output, including requests
-"""
-
-# The OpenStack packages are not installed where mypy runs, and the older helpers have no annotations.
-# mypy: disable-error-code="import-not-found, no-untyped-call"
-
-import os
+import random
+import re
 import secrets
-import subprocess
-import sys
 from pathlib import Path
 
-from keystone_session import of_project
-from tests.testbed.checks import check
-from tests.testbed.processes import Processes, run
-from tests.testbed.web import is_listening, reserve_port
+from tests.testbed import web
+from tests.testbed.cluster import Cluster
+from tests.testbed.processes import output
+
+from . import environments
+from .disks import MIB, SECTOR_BYTES, Image
+from .keystone_server import Keystone, serve_wsgi
 
 CONFIG = """
 [DEFAULT]
@@ -43,72 +32,74 @@ lock_path = {home}/lock
 [paste_deploy]
 flavor = keystone
 config_file = {prefix}/etc/glance/glance-api-paste.ini
-[keystone_authtoken]
-www_authenticate_uri = {auth_url}
-auth_url = {auth_url}
-auth_type = password
-interface = public
-username = glance
-password = {password}
-user_domain_name = Default
-project_name = service
-project_domain_name = Default
+{middleware}
 # Validate every request, so that a revoked token is rejected immediately.
 token_cache_time = -1
 """
 
-SERVER = """
-import socketserver, sys, wsgiref.simple_server
-port = int(sys.argv.pop())
-from glance.wsgi.api import application
-class Server(socketserver.ThreadingMixIn, wsgiref.simple_server.WSGIServer):
-    daemon_threads = True
-wsgiref.simple_server.make_server('127.0.0.1', port, application, Server).serve_forever()
-"""
 
+class Glance:
+    """`settings` gives an image cache access to it, as Keystone's user `ironic`."""
 
-def register(url: str, password: str) -> str:
-    """Creates Glance's service user and catalog entry. Returns the id of the service project."""
-    identity = of_project("admin", os.environ["OS_PASSWORD"], "admin").identity
-    project = identity.create_project(name="service", domain_id="default")
-    user = identity.create_user(name="glance", password=password, domain_id="default")
-    identity.assign_project_role_to_user(project, user, identity.find_role("service"))
-    service = identity.create_service(type="image", name="glance")
-    for interface in ("public", "internal"):
-        identity.create_endpoint(service_id=service.id, interface=interface, region_id="RegionOne", url=url)
-    return str(project.id)
-
-
-def main() -> None:
-    with Processes() as servers:
-        glance_port, swift_port = reserve_port(servers), reserve_port(servers)
-        glance_url, swift_url = f"http://127.0.0.1:{glance_port}", f"http://127.0.0.1:{swift_port}"
-        password = secrets.token_hex(16)
-        project_id = register(glance_url, password)
-        home = servers.dir
-        config, glance_log, swift_log = home / "glance-api.conf", home / "glance.log", home / "swift.log"
-        auth_url = os.environ["OS_AUTH_URL"]
-        config.write_text(
-            CONFIG.format(home=home, url=glance_url, prefix=sys.prefix, auth_url=auth_url, password=password)
+    def __init__(self, cluster: Cluster, keystone: Keystone) -> None:
+        self._cluster, self._store = cluster, cluster.dir / "images"
+        programs, url = environments.glance(), f"http://{cluster.address('glance')}"
+        keystone.add_user("glance", "service", "service")
+        keystone.register("image", url)
+        text = CONFIG.format(
+            home=cluster.dir, url=url, prefix=programs.parent, middleware=keystone.middleware("glance")
         )
-        run(Path(sys.executable).with_name("glance-manage"), "--config-file", config, "db", "sync")
-        environment = {
-            **os.environ,
-            "OS_GLANCE_CONFIG_DIR": str(home),
-            "GLANCE_STORE": str(home / "images"),
-            "GLANCE_LOG": str(glance_log),
-            "SWIFT_LOG": str(swift_log),
-            "SWIFT_URL": swift_url,
-            "SWIFT_ACCOUNT": f"AUTH_{project_id}",
-            "SWIFT_CONTAINER": "glance",
-            "SWIFT_TEMP_URL_KEY": secrets.token_hex(16),
-        }
-        swift = [str(Path(__file__).with_name("swift_tempurl.py")), str(swift_port), environment["GLANCE_STORE"]]
-        servers.serve("glance", [sys.executable, "-c", SERVER, str(glance_port)], environment)
-        servers.serve("swift", [sys.executable, *swift], environment)
-        servers.wait_until(lambda: is_listening(glance_port) and is_listening(swift_port), "Glance and Swift")
-        check(subprocess.run(sys.argv[1:], env=environment).returncode == 0, "the command failed")
+        config = cluster.write("glance-api.conf", text)
+        output(cluster.run(programs / "glance-manage", "--config-file", config, "db", "sync"))
+        serve_wsgi(cluster, "glance", programs, cluster.port("glance"))
+        self.api = keystone.connect("admin", "admin").image
+        # Glance shows no images to `service` alone. It lets `admin` download even a deactivated image, so with this
+        # role a refusal must come from Bessemer.
+        keystone.add_user("ironic", "service", "service", "admin")
+        swift = self._start_swift(programs, f"AUTH_{keystone.projects['service']}")
+        self.settings = {"glance": {**keystone.login("ironic"), "project_name": "service", "swift": swift}}
+        # The image properties that refer to placeholders for a kernel and a ramdisk.
+        self.kernel_and_ramdisk = {}
+        for name, disk_format in ("kernel", "aki"), ("ramdisk", "ari"):
+            file = cluster.dir / f"{name}.{disk_format}"
+            file.write_bytes(random.Random(name).randbytes(4096))
+            self.kernel_and_ramdisk[f"{name}_id"] = self.upload(Image(file, disk_format, b""))
 
+    def _start_swift(self, programs: Path, account: str) -> dict[str, str]:
+        cluster, key = self._cluster, secrets.token_hex(16)
+        env = {"SWIFT_ACCOUNT": account, "SWIFT_CONTAINER": "glance", "SWIFT_TEMP_URL_KEY": key}
+        script, port = Path(__file__).with_name("swift_tempurl.py"), cluster.port("swift")
+        cluster.serve("swift", [programs / "python", "-P", script, str(port), self._store], env)
+        cluster.wait_until(lambda: web.is_listening(port), "Swift to listen")
+        file, url = cluster.dir / cluster.write("temp-url-key", f"{key}\n"), f"http://{cluster.address('swift')}"
+        return {"endpoint_url": url, "account": account, "container": "glance", "temp_url_key_file": str(file)}
 
-if __name__ == "__main__":
-    main()
+    def upload(self, image: Image, **properties: str) -> str:
+        """Creates an image and uploads its data, like `openstack image create --file`. Returns the image id."""
+        created = self.api.create_image(
+            image.file.stem,
+            filename=str(image.file),
+            disk_format=image.disk_format,
+            container_format=image.disk_format if image.disk_format in ("aki", "ari") else "bare",
+            visibility="public",
+            allow_duplicates=True,
+            **properties,
+        )
+        status = self.api.get_image(created.id).status
+        assert status == "active", f"{image.file.name} is {status} after the upload"
+        return str(created.id)
+
+    def corrupt(self, image_id: str) -> None:
+        with (self._store / image_id).open("r+b") as file:
+            file.seek(MIB)
+            file.write(bytes(SECTOR_BYTES))
+
+    def statuses(self, server: str, path_pattern: str) -> list[int]:
+        """Returns the status of each GET request in the log of `glance` or `swift` whose path matches the pattern."""
+        return list(map(int, re.findall(rf'"GET {path_pattern} HTTP/[\d.]+" (\d+)', self._cluster.log(server))))
+
+    def downloads(self, image_id: str) -> int:
+        return sum(status in (200, 206) for status in self.statuses("glance", f"/v2/images/{image_id}/file"))
+
+    def swift_downloads(self, image_id: str) -> int:
+        return sum(status in (200, 206) for status in self.statuses("swift", rf"\S+/{image_id}\?\S+"))

@@ -1,22 +1,27 @@
-"""What the scenarios need from a service that moves switch ports."""
+"""What the tests need from a service that moves switch ports."""
 
-import os
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-from tests.testbed.cluster import Settings
-from tests.testbed.processes import Processes
+from tests.testbed.cluster import Cluster, Settings
 
 from .machine import WiredMachine
 from .switch import Network, Switch
+
+DRIVER = "networking-generic-switch==10.2.0"
 
 
 class Backend(ABC):
     # The nodes' network interface, and the name of the service's process.
     name: str
 
-    def __init__(self, owner: Processes, switch: Switch) -> None:
+    def __init__(self, owner: Cluster, switch: Switch) -> None:
         self.owner, self.switch = owner, switch
+
+    @staticmethod
+    @abstractmethod
+    def install() -> Path:
+        """Returns the programs' directory of the service's environment."""
 
     @abstractmethod
     def launch(self) -> None:
@@ -51,8 +56,3 @@ class Backend(ABC):
     def leftovers(self) -> list[str]:
         """Describes what the service still holds for service networks."""
         return []
-
-
-def environment(name: str) -> Path:
-    """Returns the directory with the programs of a Python environment that `run` has installed."""
-    return Path(os.environ[f"{name.upper()}_BIN"])

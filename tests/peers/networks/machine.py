@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from model.machine import AgentProcess, Machine, Running
+from tests.cluster.model.machine import AgentProcess, Machine, Running
 from tests.testbed.cluster import Cluster
 from tests.testbed.processes import run
 

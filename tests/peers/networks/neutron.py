@@ -7,11 +7,11 @@ from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
 
-from tests.testbed import web
+from tests.testbed import tools, web
 from tests.testbed.checks import check
-from tests.testbed.processes import Processes
+from tests.testbed.cluster import Cluster
 
-from .backend import Backend, environment
+from .backend import DRIVER, Backend
 from .machine import WiredMachine
 from .switch import CHASSIS_ID, MANAGEMENT_ADDRESS, PARKED, PROVISIONING, RESCUING, SERVICE, SUBNET, Network, Switch
 
@@ -60,18 +60,22 @@ class Neutron(Backend):
     auth_strategy = "noauth"
     service_plugins = ""
 
-    def __init__(self, owner: Processes, switch: Switch) -> None:
+    def __init__(self, owner: Cluster, switch: Switch) -> None:
         super().__init__(owner, switch)
         self._dir = owner.dir / "neutron"
         self._dir.mkdir()
         self._network_ids: dict[Network, str] = {}
         self.refuse_changes(False)
 
+    @staticmethod
+    def install() -> Path:
+        return tools.python("neutron==29.0.0", "eventlet==0.41.4", DRIVER)
+
     def config(self) -> str:
         return CONFIG.format(
             auth_strategy=self.auth_strategy,
             service_plugins=self.service_plugins,
-            prefix=environment("neutron").parent,
+            prefix=self.install().parent,
             home=self._dir,
             key_file=self.switch.key_file,
         )
@@ -85,7 +89,7 @@ class Neutron(Backend):
 
     def launch(self) -> None:
         self.owner.write("neutron/neutron.conf", self.config())
-        python, server = environment("neutron") / "python", Path(__file__).with_name("neutron_server.py")
+        python, server = self.install() / "python", Path(__file__).with_name("neutron_server.py")
         # Without -P, this file would hide Neutron's package from the script beside it.
         self.owner.serve(self.name, [python, "-P", server, self._dir, web.LOOPBACK, str(PORT)])
 
@@ -149,6 +153,17 @@ class Neutron(Backend):
     def port(self, port_id: str) -> dict[str, Any]:
         return dict(self.call("GET", f"ports/{port_id}"))
 
+    def expect_bound(self, vif: str, machine: WiredMachine, node_id: str) -> None:
+        port = self.port(vif)
+        found = [port[key] for key in ("status", "mac_address", "binding:host_id", "binding:vnic_type")]
+        check(found == ["ACTIVE", machine.board.mac, node_id, "baremetal"], f"the VIF is not bound: {port}")
+
+    def expect_unbound(self, vif: str, machine: WiredMachine) -> None:
+        port = self.port(vif)
+        check(not port["binding:host_id"] and not port["binding:profile"], f"the VIF is still bound: {port}")
+        # Otherwise no other port of that network could be attached to this machine.
+        check(port["mac_address"] != machine.board.mac, f"the VIF has kept the machine's address: {port}")
+
     def call(self, method: str, path: str, body: object = None) -> Any:
         """Sends a request that must succeed, and returns the resource in the response."""
         response = web.request(method, f"{URL}/v2.0/{path}", body, self.headers())
@@ -188,3 +203,7 @@ class RoutedNeutron(Neutron):
         with closing(sqlite3.connect(self._dir / "neutron.sqlite")) as database, database:
             statement = "INSERT INTO segmenthostmappings (segment_id, host) VALUES (?, ?)"
             database.executemany(statement, [(segment["id"], host) for segment in segments])
+
+
+def dhcp_options(port: dict[str, Any]) -> dict[str, str]:
+    return {option["opt_name"]: option["opt_value"] for option in port["extra_dhcp_opts"]}

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from tests.testbed import web
 from tests.testbed.checks import check
+from tests.testbed.namespace import CLONE_NEWNET
 from tests.testbed.processes import Processes, run
 
 NAMESPACE = "switch"
@@ -25,7 +26,6 @@ SUBNET = "10.77.0.0/24"
 CONDUCTORS = "10.77.0.1"
 # The name that the agent gives to the first interface of a simulated machine.
 INTERFACE = "net0"
-CLONE_NEWNET = 0x40000000
 LLDP_HEADER = bytes.fromhex(f"0180c200000e {CHASSIS_ID.replace(':', '')} 88cc")
 
 SERVICE, IDLE = "service", "idle"

@@ -4,14 +4,16 @@ import base64
 import re
 import secrets
 import textwrap
+from pathlib import Path
 from typing import Any
 
-from tests.testbed import web
+from tests.peers.ironic.environments import IRONIC
+from tests.testbed import tools, web
 from tests.testbed.checks import check
-from tests.testbed.cluster import REPOSITORY, Settings
-from tests.testbed.processes import Processes, run
+from tests.testbed.cluster import REPOSITORY, Cluster, Settings
+from tests.testbed.processes import run
 
-from .backend import Backend, environment
+from .backend import DRIVER, Backend
 from .machine import WiredMachine
 from .switch import PARKED, PROVISIONING, Network, Switch
 
@@ -23,7 +25,7 @@ USER = "bessemer"
 class SwitchService(Backend):
     name = "ironic-networking"
 
-    def __init__(self, owner: Processes, switch: Switch) -> None:
+    def __init__(self, owner: Cluster, switch: Switch) -> None:
         super().__init__(owner, switch)
         self._dir = owner.dir / "switches"
         self._password = secrets.token_hex(16)
@@ -36,9 +38,13 @@ class SwitchService(Backend):
         owner.write("switches/switches.conf", switches.replace("username = bessemer", "username = root"))
         run("ip", "address", "add", HOST, "dev", "lo")
 
+    @staticmethod
+    def install() -> Path:
+        return tools.python(IRONIC, DRIVER)
+
     def launch(self) -> None:
         options = ["--config-file", f"{self._dir}/service.conf", "--config-dir", f"{self._dir}/drivers"]
-        self.owner.serve(self.name, [environment("switches") / "ironic-networking", *options])
+        self.owner.serve(self.name, [self.install() / "ironic-networking", *options])
 
     def wait(self) -> None:
         # The service listens before it has loaded its switches.

@@ -1,6 +1,7 @@
 """Glewlwyd with a new SQLite database, configured through its administration API."""
 
 import json
+import platform
 import sqlite3
 import ssl
 from collections.abc import Mapping
@@ -8,7 +9,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.testbed import web
+from tests.testbed import tools, web
 from tests.testbed.checks import check
 from tests.testbed.processes import Processes, run
 
@@ -26,13 +27,22 @@ class Client:
     secret: str = ""
 
 
+def install() -> Path:
+    """Returns the directory with Debian's package. Installing it would configure a database and start a service."""
+    # These packages depend on Glewlwyd's other libraries.
+    libraries = {"libcbor": "0.8", "libconfig": "9", "libhoel": "1.4", "libiddawc": "1.1", "liboath": "0"}
+    directory = f"/usr/lib/{platform.machine()}-linux-gnu"
+    tools.packages("openssl:openssl", *(f"{directory}/{name}.so.{abi}:{name}{abi}" for name, abi in libraries.items()))
+    return tools.unpacked("glewlwyd")
+
+
 class Provider:
-    def __init__(self, owner: Processes, package: Path, tls: Mapping[str, str]) -> None:
+    def __init__(self, owner: Processes, tls: Mapping[str, str]) -> None:
         port = web.reserve_port(owner)
         self.proxy = Proxy(owner, port, tls)
         self._api = f"{self.proxy.url}/api"
         self.issuer = f"{self._api}/oidc"
-        self._start(owner, package, port)
+        self._start(owner, install(), port)
         self._admin = Browser(ssl.create_default_context(cafile=tls["ca_file"]))
         self._log_in(self._admin, "admin")
         self._create("mod/plugin", module="oidc", name="oidc", parameters=self._plugin_parameters())

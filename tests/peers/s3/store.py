@@ -1,6 +1,7 @@
 """SeaweedFS, and boto3 as an independent client of it."""
 
 import json
+import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,7 +11,8 @@ from xml.etree import ElementTree
 import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
-from tests.testbed import web
+
+from tests.testbed import tools, web
 from tests.testbed.checks import Failure, check
 from tests.testbed.processes import Processes
 
@@ -71,7 +73,8 @@ class Store:
         for server in "master", "volume", "filer", "s3":
             options[f"{server}.port.grpc"] = port = web.reserve_port(owner)
             owner.callback(Path(f"/tmp/seaweedfs-{server}-grpc-{port}.sock").unlink, missing_ok=True)
-        owner.serve("seaweedfs", ["weed", "server", *(f"-{key}={value}" for key, value in options.items())])
+        weed = shutil.which("weed") or tools.conda("seaweedfs==4.18") / "weed"
+        owner.serve("seaweedfs", [weed, "server", *(f"-{key}={value}" for key, value in options.items())])
         self._admin = _client(ADMIN)
         owner.wait_until(lambda: all(map(web.is_listening, (HTTP_PORT, HTTPS_PORT))), "SeaweedFS to listen")
         owner.wait_until(self._create_buckets, "SeaweedFS to accept writes")

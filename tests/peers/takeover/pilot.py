@@ -6,11 +6,12 @@ import json
 import shlex
 from datetime import UTC, datetime
 
-from mock_ironic import Ironic
 from tests.testbed.checks import check_contains
 from tests.testbed.cluster import Cluster
 from tests.testbed.processes import output
 from tests.testbed.redfish import SYSTEM, Bmc, Json, System
+
+from .mock_ironic import Ironic
 
 USER, PASSWORD = "operator", "bmc-password"
 MARK = "taken over by Bessemer"

@@ -1,0 +1,1 @@
+"""Tests with a real Ironic, its clients and other OpenStack services."""
