@@ -32,4 +32,4 @@ jobs:
         shard: ${{ fromJSON(needs.list.outputs.shards) }}
     uses: ./.github/workflows/debian.yml
     with:
-      command: .github/with-full-tier ./scripts/test --suite ${{ matrix.shard }}
+      command: .github/with-full-tier ./scripts/test ${{ matrix.shard }}

@@ -1,4 +1,4 @@
-"""Builds the programs of an older commit and of the working tree."""
+"""Builds the programs of an older commit."""
 
 import fcntl
 import json
@@ -9,6 +9,7 @@ from pathlib import Path
 
 from tests.testbed.checks import Failure
 from tests.testbed.cluster import REPOSITORY, TARGET
+from tests.testbed.namespace import online
 from tests.testbed.processes import run
 
 BUILDS = TARGET / "upgrade"
@@ -22,16 +23,17 @@ UNOPTIMISED_ENV = {"CARGO_PROFILE_DEV_OPT_LEVEL": "0", "CARGO_PROFILE_DEV_DEBUG"
 UNOPTIMISED_CONFIG = ('profile.dev.package."*".opt-level=0', "profile.dev.package.bessemer-image.opt-level=0")
 
 
-def resolve_commit(revision: str) -> str:
+def _resolve_commit(revision: str) -> str:
     try:
         return run("git", "-C", REPOSITORY, "rev-parse", "--verify", "--end-of-options", f"{revision}^0").strip()
     except Failure as failure:
-        remedy = "use a git clone with its history (`git fetch --unshallow`), or pass --old-bin"
+        remedy = "use a git clone with its history (`git fetch --unshallow`)"
         raise Failure(f"commit {revision} is not in {REPOSITORY}; {remedy}\n{failure}") from None
 
 
-def build_commit(commit: str) -> Path:
+def build_commit(revision: str) -> Path:
     """Returns the directory with a commit's programs, building them unless an earlier run did."""
+    commit = _resolve_commit(revision)
     directory = BUILDS / commit
     source, target, programs = directory / "source", directory / "target", directory / "bin"
     if programs.is_dir():
@@ -48,16 +50,9 @@ def build_commit(commit: str) -> Path:
     options = [f"--target-dir={target}", "--workspace", *(f"--bin={name}" for name in programs_of(source))]
     if '[profile.dev.package."*"]' in (source / "Cargo.toml").read_text():
         options += [f"--config={setting}" for setting in UNOPTIMISED_CONFIG]
-    _cargo_build(source, options, UNOPTIMISED_ENV, programs)
+    with online():
+        _cargo_build(source, options, programs)
     shutil.rmtree(target)
-    return programs
-
-
-def build_working_tree() -> Path:
-    """Builds the working tree in its usual target directory and returns the directory with its programs."""
-    print("building the working tree", flush=True)
-    programs = BUILDS / "working-tree"
-    _cargo_build(REPOSITORY, [], {}, programs)
     return programs
 
 
@@ -73,10 +68,10 @@ def require_programs(directory: Path, names: tuple[str, ...] = PROGRAMS) -> None
         raise Failure(f"{directory} lacks {', '.join(missing)}")
 
 
-def _cargo_build(source: Path, options: list[str], env: dict[str, str], destination: Path) -> None:
-    """Builds the programs and copies them to `destination`, where a later build cannot replace them mid-test."""
+def _cargo_build(source: Path, options: list[str], destination: Path) -> None:
+    """Builds the programs and copies them to `destination`."""
     command = ["cargo", "build", "--locked", "--message-format=json-render-diagnostics", *options]
-    result = subprocess.run(command, cwd=source, env=os.environ | env, stdout=subprocess.PIPE, text=True)
+    result = subprocess.run(command, cwd=source, env=os.environ | UNOPTIMISED_ENV, stdout=subprocess.PIPE, text=True)
     if result.returncode != 0:
         raise Failure(f"cargo build failed in {source}")
 
@@ -88,7 +83,6 @@ def _cargo_build(source: Path, options: list[str], env: dict[str, str], destinat
         if executable and Path(executable).name in programs_of(source):
             shutil.copy(executable, staging)
     require_programs(staging, programs_of(source))
-    shutil.rmtree(destination, ignore_errors=True)
     staging.rename(destination)
 
 

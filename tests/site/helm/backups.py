@@ -2,8 +2,9 @@
 
 import json
 
-from release import Release
 from tests.testbed.checks import check
+
+from .release import Release
 
 FIND = ["find", ".", "-name", "scheduled-*.backup"]
 

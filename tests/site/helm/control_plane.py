@@ -6,10 +6,11 @@ import secrets
 import ssl
 from typing import Any
 
-from network import SERVERS, SERVICE_RANGE
 from tests.testbed import web
 from tests.testbed.checks import check
 from tests.testbed.processes import Processes, run
+
+from .network import SERVERS, SERVICE_RANGE
 
 Json = dict[str, Any]
 PORT = 6443

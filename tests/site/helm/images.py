@@ -8,13 +8,16 @@ import tomllib
 from functools import cache
 from pathlib import Path
 
-from isolation import WORK
-from released import PREVIOUS_VERSION, ROOT
+from tests.testbed import cluster
 from tests.testbed.processes import run
+
+from ..systemd import rerun
+from .isolation import WORK
+from .released import PREVIOUS_VERSION
 
 REPOSITORY = "registry.example.org/bessemer"
 PAUSE = "registry.example.org/pause:1"
-VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+VERSION: str = tomllib.loads((cluster.REPOSITORY / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 # A second tag of the working tree's image. Changing the tag replaces every pod.
 OTHER_TAG = "next"
 PROGRAMS = ("bessemer", "bessemer-api", "bessemer-conductor", "bessemer-image-cache", "bessemer-agent")
@@ -36,27 +39,28 @@ def program(name: str, version: str = VERSION) -> Path:
 
 
 def has_ramdisk() -> bool:
-    """Only the image of the option --image has a real one."""
-    return "BESSEMER_BIN" not in os.environ
+    """Only the image of the option --helm-image has a real one."""
+    return "programs" not in rerun.inputs()
 
 
-def assemble() -> Path:
+def assemble(base: Path, programs: Path | None = None, old_programs: Path | None = None) -> Path:
+    """Without `programs`, the archive `base` has them."""
     contents, archive = IMAGES / "contents", IMAGES / "images.tar"
     contents.mkdir(parents=True)
-    base = Path(shutil.copy(os.environ["BASE_ARCHIVE"], contents / "base.tar"))
+    base = Path(shutil.copy(base, contents / "base.tar"))
     layers = [base]
-    if has_ramdisk():
+    if not programs:
         (IMAGES / VERSION).mkdir()
         run("tar", "-xf", base, "-C", IMAGES / VERSION, *(f"usr/bin/{name}" for name in PROGRAMS))
     else:
-        layers.append(_add_programs(Path(os.environ["BESSEMER_BIN"]), VERSION, contents))
+        layers.append(_add_programs(programs, VERSION, contents))
 
     manifest = [
         _describe([PAUSE], [base], ["sleep", "infinity"]),
         _describe([f"{REPOSITORY}:{tag}" for tag in (VERSION, OTHER_TAG)], layers, ["bessemer", "--help"]),
     ]
-    if released := os.environ.get("RELEASED_BIN"):
-        layers = [base, _add_programs(Path(released), PREVIOUS_VERSION, contents)]
+    if old_programs:
+        layers = [base, _add_programs(old_programs, PREVIOUS_VERSION, contents)]
         manifest.append(_describe([f"{REPOSITORY}:{PREVIOUS_VERSION}"], layers, ["bessemer", "--help"]))
     (contents / "manifest.json").write_text(json.dumps(manifest))
     run("tar", "-cf", archive, "-C", contents, *os.listdir(contents))

@@ -9,9 +9,9 @@ import threading
 import traceback
 from contextlib import suppress
 
-import network
-from control_plane import ControlPlane, Json
-from isolation import WORK
+from . import network
+from .control_plane import ControlPlane, Json
+from .isolation import WORK
 
 VOLUMES = WORK / "volumes"
 

@@ -1,6 +1,6 @@
 """Prevents the Kubernetes programs from changing the host, or from reaching its daemons.
 
-./run creates the namespaces, but kernel settings and cgroups are shared with the host even there.
+Kernel settings and cgroups are shared with the host even in the namespaces of the test.
 Both become read-only here, and node.py configures its programs not to need them.
 """
 
@@ -28,7 +28,8 @@ KUBELET_SETTINGS = {
 
 
 def isolate() -> None:
-    _check_namespaces()
+    """Must run in new mount, cgroup, UTS and network namespaces."""
+    socket.sethostname("control-plane")
     # This also hides the sockets and the data of the host's container runtime.
     for directory in ("/run", "/var/lib", "/var/log"):
         run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", directory)
@@ -56,13 +57,6 @@ def cover(path: str | Path, text: str) -> None:
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(text)
     run("mount", "--bind", file, path)
-
-
-def _check_namespaces() -> None:
-    is_first_child = (os.getppid(), os.getpid()) == (1, 2)
-    has_network = "state UP" in run("ip", "-oneline", "link")
-    check(is_first_child and not has_network, "not in new namespaces; use tests/site/helm/run")
-    socket.sethostname("control-plane")
 
 
 def _protect_cgroups() -> None:

@@ -9,12 +9,13 @@ import threading
 from pathlib import Path
 from urllib.parse import urljoin
 
-from images import VERSION, program
-from network import ON_MACHINE, SERVERS
-from release import Release
 from tests.testbed.checks import check
 from tests.testbed.processes import Process, Processes, kill, run
 from tests.testbed.redfish import SYSTEM, Bmc, CallbackSystem
+
+from .images import VERSION, program
+from .network import ON_MACHINE, SERVERS
+from .release import Release
 
 MAC = "52:54:00:00:00:01"
 NAME = "metal3~host"

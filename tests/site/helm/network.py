@@ -6,8 +6,9 @@ the load balancer's addresses, so it reaches no pod, no cluster address and no D
 
 from pathlib import Path
 
-from isolation import cover
 from tests.testbed.processes import run
+
+from .isolation import cover
 
 # Where the test runs the control plane, DNS, the BMC and its other servers.
 SERVERS = "10.0.9.1"

@@ -9,10 +9,11 @@ import os
 import shutil
 from pathlib import Path
 
-from images import PAUSE, SLOW_SECONDS
-from isolation import check_host_is_read_only
-from network import NODES, POD_RANGE, POD_SUBNETS, SERVERS
 from tests.testbed.processes import Processes, run
+
+from .images import PAUSE, SLOW_SECONDS
+from .isolation import check_host_is_read_only
+from .network import NODES, POD_RANGE, POD_SUBNETS, SERVERS
 
 # The programs have fixed paths below these directories.
 PRIVATE_DIRECTORIES = ("/var/lib", "/var/log", "/run/containerd", "/run/netns")

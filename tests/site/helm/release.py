@@ -10,12 +10,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from control_plane import ControlPlane, Json, ready_since
-from images import REPOSITORY
-from released import CHART
 from tests.testbed import web
 from tests.testbed.checks import Failure, check, wait_until
 from tests.testbed.processes import Processes, output, run
+
+from .control_plane import ControlPlane, Json, ready_since
+from .images import REPOSITORY
+from .released import CHART
 
 # A rollout of three members takes minutes, and so can the backoff of a container that has crashed.
 WAIT_SECONDS = 900
@@ -24,6 +25,7 @@ BALANCER: Json = {
     "conductors": ["10.0.8.11", "10.0.8.12"],
     "imageCaches": ["10.0.8.13", "10.0.8.14"],
 }
+BOOT_URL = f"http://{BALANCER['conductors'][0]}:6387/v1/boot.ipxe"
 MINIMAL: Json = {"image.repository": REPOSITORY, "network.loadBalancer": BALANCER}
 
 
@@ -107,9 +109,6 @@ class Release:
     def uninstall(self) -> None:
         run("helm", "uninstall", "bessemer", f"--namespace={self.namespace}")
         self.wait(lambda: not self.get("pods")["items"], "the pods to end")
-
-    def delete_namespace(self) -> None:
-        self.kubectl("delete", "namespace", self.namespace)
 
     def print_state(self) -> None:
         print(self.kubectl("get", "pods,statefulsets,jobs,pvc", "--output=wide"))

@@ -6,9 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import datetime
 
-from control_plane import DNS_CACHE_SECONDS, ready_since
-from release import Release
 from tests.testbed.checks import check
+
+from .control_plane import DNS_CACHE_SECONDS, ready_since
+from .release import Release
 
 PAUSE_SECONDS = 2
 

@@ -4,9 +4,10 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from release import Release
 from tests.testbed.checks import check
 from tests.testbed.processes import kill
+
+from .release import Release
 
 ENDED = "{.status.containerStatuses[0].state.terminated['reason', 'exitCode']}"
 # Kubernetes also reports 137 for a container that never started, but with another reason.

@@ -1,9 +1,10 @@
 """An operator's workstation outside Kubernetes, set up as in docs/guides/kubernetes.md."""
 
-from images import VERSION, program
-from network import ON_MACHINE
-from release import BALANCER, Release
 from tests.testbed.processes import run
+
+from .images import VERSION, program
+from .network import ON_MACHINE
+from .release import BALANCER, Release
 
 
 class Workstation:

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from tests.testbed.checks import check
+from tests.testbed.namespace import CLONE_NEWNET
 from tests.testbed.processes import run
-from tests.testbed.vm.lab import CLONE_NEWNET
 
 # Each is a bridge's name, and the prefix of its addresses.
 MACHINES, BMCS = "10.0.7", "10.0.9"
@@ -20,9 +20,10 @@ CURRENT = "/proc/thread-self/ns/net"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def create_bridges() -> None:
-    check([name for _, name in socket.if_nameindex()] == ["lo"], "needs an empty network namespace")
-    _ip("link set lo up", *(f"link add name {it} up type bridge" for it in (MACHINES, BMCS)))
+def create_bridges(owner: ExitStack) -> None:
+    """Moves this thread into a new namespace with the bridges, until `owner` closes."""
+    owner.enter_context(Namespace(owner, 0).entered())
+    _ip(*(f"link add name {it} up type bridge" for it in (MACHINES, BMCS)))
     # Otherwise the bridge takes its MAC address from its ports, and changes it as they are added.
     _ip(f"link set {MACHINES} address 02:00:00:00:00:01", f"address add {OWN_ADDRESS}/24 dev {MACHINES}")
 

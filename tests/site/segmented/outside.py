@@ -9,9 +9,9 @@ import json
 import ssl
 import threading
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from tests.testbed.processes import Processes, run
@@ -29,7 +29,7 @@ IMAGE_KEY_ID, BACKUP_KEY_ID = "IMAGEREADER", "MARKERBACKUPWRITER"
 class Outside:
     """One port serves as the proxy and, for direct requests, as the store."""
 
-    def __init__(self, owner: Processes, tls: Mapping[str, str]) -> None:
+    def __init__(self, owner: Processes, certificate_stem: Path) -> None:
         # The content of each image, by its URL at the origin or its path in the store.
         self.images: dict[str, bytes] = {}
         # The addresses that have downloaded each image.
@@ -44,7 +44,7 @@ class Outside:
         documents = {"/.well-known/openid-configuration": {"issuer": ISSUER, "jwks_uri": f"{ISSUER}/keys"}}
         provider = documents | {"/keys": {"keys": [key]}}
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(tls["certificate_file"], tls["key_file"])
+        context.load_cert_chain(f"{certificate_stem}.pem", f"{certificate_stem}-key.pem")
         respond = self._respond
 
         class Handler(BaseHTTPRequestHandler):

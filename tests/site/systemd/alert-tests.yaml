@@ -1,5 +1,5 @@
 # Cases for `promtool test rules`. Time starts at 0, with one sample a minute.
-rule_files: [../../deploy/observability/alerts.yaml]
+rule_files: [../../../deploy/observability/alerts.yaml]
 tests:
   - name: clocks that are 10 s ahead, 400 days ahead for a while, and 20 s behind
     interval: 1m

@@ -5,10 +5,12 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
+from tests.release.upgrade.build import build_commit, programs_of, require_programs
+from tests.testbed import tools
 from tests.testbed.cluster import REPOSITORY, TARGET
+from tests.testbed.namespace import online
 from tests.testbed.processes import run
 from tests.testbed.vm.ramdisks import Ramdisks
-from upgrade.build import build_commit, programs_of, require_programs, resolve_commit
 
 CACHE = TARGET / "site"
 BUILD_SECONDS = 1800
@@ -19,11 +21,9 @@ SMALL_RAMDISK = "--kernel-package", "linux-image-cloud-amd64", "--no-nic-firmwar
 
 def root_file_system() -> Path:
     script = Path(__file__).with_name("build-root")
-    root = CACHE / f"root-{_digest([script.read_bytes()])}"
-    if not root.exists():
-        print(f"building {root}")
-        run(script, root, seconds=BUILD_SECONDS)
-    return root
+    tools.packages("mmdebstrap:mmdebstrap", "dpkg-scanpackages:dpkg-dev", "systemctl:systemd")
+    build = tools.installed("site-root", script.read_text(), lambda it: run(script, it / "root", seconds=BUILD_SECONDS))
+    return build / "root"
 
 
 def package(programs: Path, source: Path = REPOSITORY, name: str = "new") -> Path:
@@ -36,7 +36,11 @@ def package(programs: Path, source: Path = REPOSITORY, name: str = "new") -> Pat
         for stale in CACHE.glob(f"{name}-*"):
             shutil.rmtree(stale)
         staging = directory.with_suffix(".partial")
-        with Ramdisks() as ramdisks:
+        tools.packages("strip:binutils", "cpio:cpio", "mkfs.vfat:dosfstools", "depmod:kmod", "mcopy:mtools")
+        tools.packages("xorriso:xorriso", "xz:xz-utils", "zstd:zstd")
+        # The ramdisk builder needs current package lists.
+        tools.apt_install()
+        with Ramdisks() as ramdisks, online():
             options = "--binaries", programs, "--ramdisk", ramdisks.get(SMALL_RAMDISK), "--output", staging
             run(source / "deploy/debian/build", "--debug", *options, seconds=BUILD_SECONDS)
         shutil.copy(programs / "bessemer-agent", staging)
@@ -46,7 +50,7 @@ def package(programs: Path, source: Path = REPOSITORY, name: str = "new") -> Pat
 
 def old_package(release: str) -> Path:
     """Like `package`, with the programs, units and maintainer scripts of a release."""
-    programs = build_commit(resolve_commit(release))
+    programs = build_commit(release)
     return package(programs, programs.with_name("source"), release)
 
 

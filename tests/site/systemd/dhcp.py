@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
-import network
+from . import network
 
 DISCOVER, OFFER, REQUEST, ACK = b"\1", b"\2", b"\3", b"\5"
 NETMASK, ROUTER, DNS, VENDOR_OPTIONS, REQUESTED_ADDRESS, MESSAGE_TYPE, SERVER_ID = 1, 3, 6, 43, 50, 53, 54

@@ -1,27 +1,12 @@
-"""The commands with which the suite sets up and maintains a site.
+"""The commands with which the tests set up and maintain a site.
 
-Each must be in one of `PAGES`, as a line of a code block or as inline code. `{name:example}` is a
-value that the suite may replace; the page must have the example.
+Each must be in a guide, as a line of a code block or as inline code. `{name:example}` is a
+value that the tests may replace; the page must have the example.
 """
 
 import re
 import shlex
 from dataclasses import dataclass
-
-from tests.testbed.cluster import REPOSITORY
-
-PAGES = (
-    "guides/install.md",
-    "guides/getting-started.md",
-    "guides/site.md",
-    "guides/network-boot.md",
-    "guides/cluster-operations.md",
-    "guides/site-failures.md",
-    "guides/security.md",
-    "guides/backup-and-restore.md",
-    "guides/upgrading.md",
-    "../CHANGELOG.md",
-)
 
 
 @dataclass(frozen=True)
@@ -92,15 +77,3 @@ RECOVER = Command("bessemer init --address {address:10.0.7.7} --recover")
 RESTORE = Command("bessemer init --address {address:10.0.7.8} --restore site.backup --keys join.json")
 LIST_HOLDS = Command("bessemer cluster holds")
 RELEASE = Command("bessemer cluster release --all")
-
-
-def undocumented() -> list[str]:
-    """Returns the commands above that no page has."""
-    documented = set()
-    for page in PAGES:
-        path = REPOSITORY / "docs" / page
-        text = path.read_text().replace("\\\n", " ") if path.exists() else ""
-        for code in text.splitlines() + re.findall(r"`([^`]+)`", text.replace("```", "")):
-            documented.add(" ".join(code.partition(" # ")[0].split()))
-    commands = [value.line() for value in globals().values() if isinstance(value, Command)]
-    return [command for command in commands if command not in documented]

@@ -6,7 +6,6 @@ import shutil
 import signal
 import ssl
 import subprocess
-import tempfile
 import time
 import tomllib
 from collections.abc import Iterator
@@ -14,11 +13,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-import network
-from guide import Command
-from isolation import own_cgroup
 from tests.testbed.checks import TIMEOUT, check, wait_until
 from tests.testbed.processes import Processes, output, run
+
+from . import cgroups, network
+from .guide import Command
 
 DISK_SIZE = "16G"
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive"}
@@ -60,9 +59,8 @@ class Host:
 
     def power_on(self) -> None:
         network.connect(self.address)
-        group = Path(tempfile.mkdtemp(prefix=self._name, dir=own_cgroup()))
-        group.chmod(0o755)
-        command = ["sh", "-c", 'echo 0 >"$0/cgroup.procs" && exec "$@"', str(group), "systemd-nspawn", "--boot"]
+        group = cgroups.create(self._name)
+        command = [*cgroups.enter(group), "systemd-nspawn", "--boot"]
         command += [f"--directory={self._root}", f"--machine={self._name}", "--register=no", "--keep-unit"]
         command += [f"--network-namespace-path={self._namespace}", "--link-journal=no", "--resolv-conf=off"]
         # dnsmasq needs this capability.

@@ -8,13 +8,14 @@ from http.client import HTTPException
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import network
-from model import disks
-from model.machine import AgentProcess, Machine, Running
+from tests.cluster.model import disks
+from tests.cluster.model.machine import AgentProcess, Machine, Running
 from tests.testbed import web
 from tests.testbed.checks import wait_until
 from tests.testbed.processes import run
 from tests.testbed.redfish import Bmc
+
+from . import network
 
 DISK_BYTES = 64 * disks.MIB
 # The file in the ISO from which the ramdisk takes its settings.

@@ -3,14 +3,13 @@
 import re
 import socket
 
-import dhcp
-import guide
-import network
-from dhcp import Client, Reply
-from lab import Lab, check_equal, eventually
 from tests.testbed import web
 from tests.testbed.checks import check
 from tests.testbed.processes import run
+
+from .. import dhcp, guide, network
+from ..dhcp import Client, Reply
+from ..rack import Rack, check_equal, eventually
 
 # As in guide.INIT_RANGE.
 RANGE = range(100, 251)
@@ -30,11 +29,11 @@ HTTP_FILES = {
 }
 
 
-def every_host_leases_addresses(lab: Lab) -> None:
-    eventually(_ranges_are_disjoint, lab)
-    eventually(_offers, lab, BIOS)
+def every_host_leases_addresses(rack: Rack) -> None:
+    eventually(_ranges_are_disjoint, rack)
+    eventually(_offers, rack, BIOS)
     for client, pattern in (PXE_FILES | HTTP_FILES).items():
-        offers = _offers(lab, client)
+        offers = _offers(rack, client)
         for offer in offers:
             check(int(offer.address.removeprefix("10.0.7.")) in RANGE, f"outside the range: {offer}")
             check_equal(offer.options.get(dhcp.ROUTER), socket.inet_aton(network.ROUTER), f"router in {offer}")
@@ -45,9 +44,9 @@ def every_host_leases_addresses(lab: Lab) -> None:
     check_equal(answers, [(offers[0].server, dhcp.ACK)], "answers to a request")
 
 
-def every_host_is_a_boot_proxy(lab: Lab) -> None:
+def every_host_is_a_boot_proxy(rack: Rack) -> None:
     def probe(client: Client, pattern: str) -> None:
-        for offer in _offers(lab, client):
+        for offer in _offers(rack, client):
             check_equal(offer.address, "0.0.0.0", "address from a proxy")
             # An HTTP client reads only the offer.
             answers = [offer] if client in HTTP_FILES else client.ask_proxy(offer)
@@ -58,34 +57,34 @@ def every_host_is_a_boot_proxy(lab: Lab) -> None:
         eventually(probe, client, pattern)
 
 
-def a_new_dns_server_reaches_every_host(lab: Lab) -> None:
+def a_new_dns_server_reaches_every_host(rack: Rack) -> None:
     def is_offered(server: str) -> None:
-        for offer in _offers(lab, BIOS):
+        for offer in _offers(rack, BIOS):
             check_equal(offer.options.get(dhcp.DNS), socket.inet_aton(server), f"DNS server in {offer}")
 
     for server in "10.0.7.252", DNS:
-        lab.hosts[-1].follow(guide.SET, setting=f"network_boot.dns={server}")
+        rack.hosts[-1].follow(guide.SET, setting=f"network_boot.dns={server}")
         eventually(is_offered, server)
 
 
-def doctor_notices_that_dnsmasq_fails(lab: Lab) -> None:
+def doctor_notices_that_dnsmasq_fails(rack: Rack) -> None:
     def is_reported() -> None:
-        result = lab.hosts[0].attempt(guide.DOCTOR.line())
+        result = rack.hosts[0].attempt(guide.DOCTOR.line())
         check(result.returncode != 0 and re.search("problem.*network.boot", result.stdout, re.I), result.stdout)
 
-    for host in lab.hosts:
+    for host in rack.hosts:
         host.shell("mount --bind /bin/false /usr/sbin/dnsmasq && systemctl restart bessemer-dnsmasq")
     try:
         eventually(is_reported)
     finally:
-        for host in lab.hosts:
+        for host in rack.hosts:
             host.shell("umount --lazy /usr/sbin/dnsmasq")
-    eventually(_offers, lab, BIOS)
+    eventually(_offers, rack, BIOS)
 
 
-def _offers(lab: Lab, client: Client) -> list[Reply]:
-    offers = client.discover(len(lab.hosts))
-    check_equal(sorted(offer.server for offer in offers), sorted(map(str, lab.hosts)), f"servers for {client}")
+def _offers(rack: Rack, client: Client) -> list[Reply]:
+    offers = client.discover(len(rack.hosts))
+    check_equal(sorted(offer.server for offer in offers), sorted(map(str, rack.hosts)), f"servers for {client}")
     return offers
 
 
@@ -100,9 +99,9 @@ def _fetch_boot_file(client: Client, reply: Reply, pattern: str) -> None:
     run("curl", "--fail", "--no-progress-meter", "--noproxy", "*", "--max-time", "30", "--output", "/dev/null", url)
 
 
-def _ranges_are_disjoint(lab: Lab) -> None:
+def _ranges_are_disjoint(rack: Rack) -> None:
     addresses: list[int] = []
-    for host in lab.hosts:
+    for host in rack.hosts:
         parts = re.findall(r"^dhcp-range=10\.0\.7\.(\d+),10\.0\.7\.(\d+)", host.etc("dnsmasq.conf").read_text(), re.M)
         check(parts, f"{host} has no range")
         addresses += [number for first, last in parts for number in range(int(first), int(last) + 1)]

@@ -5,35 +5,36 @@ import socket
 import ssl
 from itertools import count
 
-import guide
-from host import Host
-from lab import Lab, check_equal, eventually
 from tests.testbed import web
 from tests.testbed.checks import Failure, check
+
+from .. import guide
+from ..host import Host
+from ..rack import Rack, check_equal, eventually
 
 # The host manager, the member, the conductor and the image cache.
 TLS_PORTS = (6384, 6385, 6386, 6390)
 _numbers = count(1)
 
 
-def check_token(lab: Lab, token: str, status: int) -> None:
+def check_token(rack: Rack, token: str, status: int) -> None:
     def gets_status(host: Host) -> None:
         response = web.request("GET", f"https://{host}:6380/v1/nodes", headers={"X-Auth-Token": token}, tls=host.tls())
         check_equal(response.status, status, f"status for a token on {host}")
 
-    for host in lab.hosts:
+    for host in rack.hosts:
         eventually(gets_status, host)
 
 
-def tokens_are_issued_and_revoked(lab: Lab) -> None:
+def tokens_are_issued_and_revoked(rack: Rack) -> None:
     name = f"user-{next(_numbers)}"
-    token = lab.hosts[0].follow(guide.ISSUE_TOKEN, name=name)
-    check_token(lab, token, 200)
-    for host in lab.hosts:
+    token = rack.hosts[0].follow(guide.ISSUE_TOKEN, name=name)
+    check_token(rack, token, 200)
+    for host in rack.hosts:
         listing = host.follow(guide.LIST_TOKENS)
         check(name in listing and token not in listing, f"{host} should list {name} without its token:\n{listing}")
-    lab.hosts[-1].follow(guide.REVOKE_TOKEN, name=name)
-    check_token(lab, token, 401)
+    rack.hosts[-1].follow(guide.REVOKE_TOKEN, name=name)
+    check_token(rack, token, 401)
 
 
 def sealing_key(host: Host) -> str:
@@ -41,27 +42,27 @@ def sealing_key(host: Host) -> str:
     return str(re.findall(r"^\w+", host.etc("secret-keys").read_text(), re.M)[0])
 
 
-def the_sealing_key_rotates(lab: Lab) -> None:
-    host = lab.hosts[-1]
+def the_sealing_key_rotates(rack: Rack) -> None:
+    host = rack.hosts[-1]
     old = sealing_key(host)
     host.follow(guide.ROTATE_KEY)
     check((new := sealing_key(host)) != old, f"{host} still seals with {old}")
-    check_equal({sealing_key(each) for each in lab.hosts}, {new}, "the hosts' sealing keys")
+    check_equal({sealing_key(each) for each in rack.hosts}, {new}, "the hosts' sealing keys")
     host.shell("bessemer event export events.jsonl")
     resealed = set(re.findall(f'sealed:v1:{new}:[^"]+', host.path("/root/events.jsonl").read_text()))
-    check(len(resealed) >= len(lab.servers), f"only {len(resealed)} passwords are sealed with {new}")
+    check(len(resealed) >= len(rack.servers), f"only {len(resealed)} passwords are sealed with {new}")
 
 
-def certificates_are_renewed(lab: Lab) -> None:
-    _replace_certificates(lab, guide.RENEW_CERTIFICATES)
+def certificates_are_renewed(rack: Rack) -> None:
+    _replace_certificates(rack, guide.RENEW_CERTIFICATES)
 
 
-def the_authority_rotates(lab: Lab) -> None:
-    first = lab.hosts[0]
+def the_authority_rotates(rack: Rack) -> None:
+    first = rack.hosts[0]
     old_trust, old_admin = first.tls(), admin_identity(first)
-    _replace_certificates(lab, guide.ROTATE_AUTHORITY)
-    check_refused(lab, old_admin)
-    for host in lab.hosts:
+    _replace_certificates(rack, guide.ROTATE_AUTHORITY)
+    check_refused(rack, old_admin)
+    for host in rack.hosts:
         for port in TLS_PORTS:
             try:
                 _certificate(host, port, old_trust)
@@ -74,7 +75,7 @@ def admin_identity(host: Host) -> dict[str, bytes]:
     return {name: host.etc(name).read_bytes() for name in ("admin.pem", "admin-key.pem")}
 
 
-def check_refused(lab: Lab, identity: dict[str, bytes]) -> None:
+def check_refused(rack: Rack, identity: dict[str, bytes]) -> None:
     """Checks that every member refuses this certificate, while it accepts its host's own."""
 
     def refuses(host: Host) -> None:
@@ -83,22 +84,22 @@ def check_refused(lab: Lab, identity: dict[str, bytes]) -> None:
         host.shell(line.format("/etc/bessemer"))
         check(host.attempt(line.format("/root")).returncode != 0, f"{host} accepts the certificate")
 
-    for host in lab.hosts:
+    for host in rack.hosts:
         for name, content in identity.items():
             host.path(f"/root/{name}").touch(0o600)
             host.path(f"/root/{name}").write_bytes(content)
         eventually(refuses, host)
 
 
-def _replace_certificates(lab: Lab, command: guide.Command) -> None:
+def _replace_certificates(rack: Rack, command: guide.Command) -> None:
     def certificates() -> dict[str, bytes]:
-        served = {f"{h}:{port}": _certificate(h, port, h.tls("admin")) for h in lab.hosts for port in TLS_PORTS}
-        return served | {f"admin.pem of {host}": host.etc("admin.pem").read_bytes() for host in lab.hosts}
+        served = {f"{h}:{port}": _certificate(h, port, h.tls("admin")) for h in rack.hosts for port in TLS_PORTS}
+        return served | {f"admin.pem of {host}": host.etc("admin.pem").read_bytes() for host in rack.hosts}
 
     before = certificates()
-    lab.hosts[-1].follow(command)
+    rack.hosts[-1].follow(command)
     eventually(lambda: check_equal([name for name, _ in before.items() & certificates().items()], [], "unchanged"))
-    for host in lab.hosts:
+    for host in rack.hosts:
         host.query("node list")
 
 

@@ -3,15 +3,19 @@
 import asyncio
 import json
 import logging
+import threading
 import uuid
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager, contextmanager
 from typing import Any
 
 import nats
-from host import Host
-from lab import Lab, check_equal, eventually
+
 from tests.testbed.checks import Failure, check
+
+from ..host import Host
+from ..rack import Rack, check_equal, eventually
 
 STREAM = "BESSEMER_EVENTS"
 REPLY_SECONDS = 5
@@ -20,14 +24,14 @@ REPLY_SECONDS = 5
 logging.getLogger("asyncio").setLevel(logging.ERROR)
 
 
-def the_stream_has_every_event(lab: Lab) -> None:
-    for host in lab.hosts:
+def the_stream_has_every_event(rack: Rack) -> None:
+    for host in rack.hosts:
         eventually(check_stream, host)
 
 
-def the_stream_has_three_replicas(lab: Lab) -> None:
+def the_stream_has_three_replicas(rack: Rack) -> None:
     async def inspect() -> None:
-        async with _connection(lab.hosts[-1]) as connection:
+        async with _connection(rack.hosts[-1]) as connection:
             info = await connection.jetstream().stream_info(STREAM)
         check_equal(info.config.num_replicas, 3, "replicas")
         followers = [bool(replica.current and not replica.offline) for replica in info.cluster.replicas or []]
@@ -36,7 +40,7 @@ def the_stream_has_three_replicas(lab: Lab) -> None:
     eventually(lambda: asyncio.run(inspect()))
 
 
-def subscribers_need_the_password_and_cannot_write(lab: Lab) -> None:
+def subscribers_need_the_password_and_cannot_write(rack: Rack) -> None:
     async def refusal(host: Host, subject: str, password: str = "") -> str:
         try:
             async with _connection(host, password) as connection:
@@ -45,21 +49,21 @@ def subscribers_need_the_password_and_cannot_write(lab: Lab) -> None:
             return str(failure).lower()
         raise Failure(f"{host} answered a request to {subject}")
 
-    for host in lab.hosts:
+    for host in rack.hosts:
         message = asyncio.run(refusal(host, f"$JS.API.STREAM.INFO.{STREAM}", "wrong"))
         check("authorization violation" in message, message)
     for subject in "bessemer.events.cluster", f"$JS.API.STREAM.PURGE.{STREAM}":
-        message = asyncio.run(refusal(lab.hosts[-1], subject))
+        message = asyncio.run(refusal(rack.hosts[-1], subject))
         check("permissions violation" in message, message)
 
 
-def stream_leader(lab: Lab) -> Host:
+def stream_leader(rack: Rack) -> Host:
     async def inspect() -> Host:
-        async with _connection(lab.hosts[-1]) as connection:
+        async with _connection(rack.hosts[-1]) as connection:
             info = await connection.jetstream().stream_info(STREAM)
         check(info.cluster.leader, "the stream has no leader")
         # A server is named after its slot, which is not always its host's id.
-        (leader,) = (host for host in lab.hosts if f'"{info.cluster.leader}"' in host.etc("nats.conf").read_text())
+        (leader,) = (host for host in rack.hosts if f'"{info.cluster.leader}"' in host.etc("nats.conf").read_text())
         return leader
 
     return eventually(lambda: asyncio.run(inspect()))
@@ -70,6 +74,26 @@ def write(host: Host) -> str:
     marker = uuid.uuid4().hex
     host.shell(f"bessemer chassis create --description {marker}")
     return marker
+
+
+@contextmanager
+def writing(host: Host) -> Iterator[None]:
+    """Writes in the background. No write may fail or be lost."""
+    stop = threading.Event()
+
+    def repeat() -> list[str]:
+        written = [write(host)]
+        while not stop.wait(0.5):
+            written.append(write(host))
+        return written
+
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(repeat)
+        try:
+            yield
+        finally:
+            stop.set()
+    records(host, writer.result())
 
 
 def records(host: Host, markers: list[str]) -> list[Any]:

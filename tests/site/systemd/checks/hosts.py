@@ -4,10 +4,11 @@ import json
 import re
 import time
 
-import guide
-from host import Host
-from lab import Lab, check_equal, eventually
 from tests.testbed.checks import check
+
+from .. import guide
+from ..host import Host
+from ..rack import Rack, check_equal, eventually
 
 ENABLED_SERVICES = ("host", "api", "conductor", "image-cache")
 # The manager starts the others, once it knows that its host still belongs to the site.
@@ -22,44 +23,44 @@ def cluster_id(host: Host) -> str:
     return str(host.query("cluster status")["status"]["cluster_id"])
 
 
-def node_counts(lab: Lab) -> dict[Host, int]:
+def node_counts(rack: Rack) -> dict[Host, int]:
     """Returns the number of nodes that each host's conductor has."""
-    counts = {each["id"]: int(each.get("node_count", 0)) for each in lab.hosts[0].query("conductor list")}
-    return {host: counts[f"host-{host.id}"] for host in lab.hosts}
+    counts = {each["id"]: int(each.get("node_count", 0)) for each in rack.hosts[0].query("conductor list")}
+    return {host: counts[f"host-{host.id}"] for host in rack.hosts}
 
 
-def all_members_vote(lab: Lab) -> None:
+def all_members_vote(rack: Rack) -> None:
     def sees_all(host: Host) -> None:
         status = host.query("cluster status")
         members = {each["id"]: each.get("up") and each.get("voter") for each in status["members"]}
-        check_equal(members, {each.id: True for each in lab.hosts}, f"voting members on {host}")
+        check_equal(members, {each.id: True for each in rack.hosts}, f"voting members on {host}")
         conductors = {each["id"]: each.get("online") for each in status["conductors"]}
-        check_equal(conductors, {f"host-{each.id}": True for each in lab.hosts}, f"online conductors on {host}")
+        check_equal(conductors, {f"host-{each.id}": True for each in rack.hosts}, f"online conductors on {host}")
 
-    for host in lab.hosts:
+    for host in rack.hosts:
         eventually(sees_all, host)
 
 
-def all_hosts_know_each_other(lab: Lab) -> None:
+def all_hosts_know_each_other(rack: Rack) -> None:
     def knows_all(host: Host) -> None:
         listed = {number: state for number, state in states(host).items() if state != "retired"}
-        check_equal(listed, {each.id: "active" for each in lab.hosts}, f"hosts on {host}")
+        check_equal(listed, {each.id: "active" for each in rack.hosts}, f"hosts on {host}")
         groups = json.loads(host.etc("prometheus-targets.json").read_text())
         targets = {target.partition(":")[0] for group in groups for target in group["targets"]}
-        check_equal(targets, set(map(str, lab.hosts)), f"Prometheus targets on {host}")
+        check_equal(targets, set(map(str, rack.hosts)), f"Prometheus targets on {host}")
 
-    all_members_vote(lab)
-    for host in lab.hosts:
+    all_members_vote(rack)
+    for host in rack.hosts:
         eventually(knows_all, host)
-    check_equal(len({cluster_id(host) for host in lab.hosts}), 1, "clusters")
+    check_equal(len({cluster_id(host) for host in rack.hosts}), 1, "clusters")
 
 
-def doctor_finds_nothing(lab: Lab) -> None:
+def doctor_finds_nothing(rack: Rack) -> None:
     def finds_nothing(host: Host) -> None:
         findings = [each for each in host.query("doctor") if each["severity"] != "ok"]
         check_equal(findings, [], f"doctor's findings on {host}")
 
-    for host in lab.hosts:
+    for host in rack.hosts:
         eventually(finds_nothing, host)
 
 
@@ -88,12 +89,12 @@ def check_shut_down(host: Host) -> None:
         check_equal(host.unit(service, "UnitFileState"), "disabled", f"bessemer-{service} on {host}")
 
 
-def check_join_tokens_are_refused(lab: Lab, newcomer: Host, used: str) -> None:
-    before = states(lab.hosts[0])
-    expired = lab.hosts[0].follow(guide.SHORT_JOIN_TOKEN, time="1s")
+def check_join_tokens_are_refused(rack: Rack, newcomer: Host, used: str) -> None:
+    before = states(rack.hosts[0])
+    expired = rack.hosts[0].follow(guide.SHORT_JOIN_TOKEN, time="1s")
     time.sleep(2)
     for token in used, expired:
         message = newcomer.refusal(guide.JOIN, token=token)
         check("token" in message, f"the refusal does not mention the token: {message}")
         check(not newcomer.etc("ca-key.pem").exists(), "a refused host has the authority's key")
-    check_equal(states(lab.hosts[0]), before, "hosts after refused joins")
+    check_equal(states(rack.hosts[0]), before, "hosts after refused joins")

@@ -5,17 +5,20 @@ import os
 import select
 import socket
 import sys
-from collections.abc import Iterator
 from typing import Any
 
-from control_plane import Json
-from images import REPOSITORY, has_ramdisk
-from machine import NODE, Machine, download
-from network import NODES, ON_MACHINE, SERVERS
-from release import MINIMAL, WAIT_SECONDS, Release, helm
-from released import ROOT
-from tests.testbed.checks import check
+import pytest
+
+from tests.testbed import cluster
 from tests.testbed.processes import output, run
+
+from .control_plane import Json
+from .images import REPOSITORY, has_ramdisk
+from .machine import NODE, Machine, download
+from .network import NODES, ON_MACHINE, SERVERS
+from .release import MINIMAL, WAIT_SECONDS, Release, helm
+
+pytestmark = [pytest.mark.full(shard=15), pytest.mark.timeout(2 * 3600)]
 
 SERVER = {"node": "node-1", "address": NODES["node-1"], "range": "10.0.7.100,10.0.7.150"}
 VALUES: Json = {
@@ -43,7 +46,8 @@ OPTIONS: Json = {
     "priorityClassName": "high",
 }
 PXE_CLIENT = """
-import dhcp, json, sys
+import json, sys
+from tests.site.systemd import dhcp
 client = dhcp.Client(7, is_ipxe=sys.argv[1] == "ipxe")
 (reply,) = client.discover(1)
 if reply.address == "0.0.0.0":
@@ -52,7 +56,7 @@ print(json.dumps({"address": reply.address, "server": reply.next_server, "file":
 """
 
 
-def gitops(site: Release) -> Iterator[str]:
+def test_gitops(site: Release) -> None:
     def apply(values: Json, *options: str) -> None:
         manifests = output(helm("template", values, f"--namespace={site.namespace}"))
         site.kubectl("apply", "--filename=-", *options, stdin=manifests)
@@ -63,53 +67,47 @@ def gitops(site: Release) -> Iterator[str]:
     with socket.create_server((SERVERS, 4317)) as collector:
         apply(VALUES)
         site.settle()
-        yield "apply"
         machine = Machine(site, boot_url(site))
         machine.enroll()
         machine.deploy()
-        check(select.select([collector], [], [], 60)[0], "no service connected to the OTLP endpoint")
-    check(site.secret("rest")["password"] == b"chosen", "the user's password was replaced")
+        assert select.select([collector], [], [], 60)[0], "no service connected to the OTLP endpoint"
+    assert site.secret("rest")["password"] == b"chosen", "the user's password was replaced"
     ca = site.processes.dir / site.processes.write("ca.pem", site.secret("ca")["tls.crt"].decode())
     member = NODES[site.pod("api-1")["spec"]["nodeName"]]
     download(f"https://{member}:6380/v1/nodes", "--user", "metal3:chosen", "--cacert", str(ca))
     link = site.rest("GET", NODE)["links"][0]["href"]
-    check(link.startswith(f"https://{member}:6380/"), f"machines cannot reach the public endpoint: {link}")
-    yield "deploy by DHCP and host ports"
+    assert link.startswith(f"https://{member}:6380/"), f"machines cannot reach the public endpoint: {link}"
 
     if has_ramdisk():
         iso = site.processes.dir / "site.iso"
         for base in (f"http://{SERVER['address']}:6387", f"https://{SERVER['address']}:6388"):
             download(f"{base}/v1/deploy-isos/site.iso", "--insecure", "--output", str(iso))
-            check(f"https://{member}:6385".encode() in iso.read_bytes(), "the ISO lacks the member's address")
-        yield "serve the image's deploy ISO"
+            assert f"https://{member}:6385".encode() in iso.read_bytes(), "the ISO lacks the member's address"
 
     secrets = site.secrets()
     apply(VALUES | {"dnsmasq.servers": [SERVER | {"range": "proxy"}]})
-    check(download(boot_url(site)).startswith("#!ipxe"), "proxy DHCP names no boot script")
-    check(site.secrets() == secrets, "applying again changed a Secret")
-    yield "proxy DHCP"
+    assert download(boot_url(site)).startswith("#!ipxe"), "proxy DHCP names no boot script"
+    assert site.secrets() == secrets, "applying again changed a Secret"
 
     site.kubectl("delete", "secret", "bessemer-authority")
     site.run_credentials_job("Secret bessemer-authority is missing")
     site.kubectl("delete", "secret", "bessemer-ca")
     site.run_credentials_job()
-    check(site.secret("ca")["tls.crt"] != ca.read_bytes(), "the authority was not replaced")
+    assert site.secret("ca")["tls.crt"] != ca.read_bytes(), "the authority was not replaced"
     site.delete("pod", "--selector=app.kubernetes.io/name=bessemer")
     site.settle()
     machine.deploy("rebuild")
-    yield "replace the authority"
 
     site.kubectl("delete", "secret", "bessemer-keys")
     site.run_credentials_job("Secret bessemer-keys is missing")
-    check("bessemer-keys" not in site.secrets(), "lost keys were replaced")
-    yield "refuse to replace lost keys"
+    assert "bessemer-keys" not in site.secrets(), "lost keys were replaced"
 
 
 def boot_url(site: Release) -> str:
     """Loads iPXE as firmware does, and returns the URL that iPXE gets by DHCP."""
 
     def ask(client: str) -> Any:
-        path = f"PYTHONPATH={ROOT}/tests:{ROOT}/tests/site/systemd"
+        path = f"PYTHONPATH={cluster.REPOSITORY}"
         return json.loads(run(*ON_MACHINE, "env", path, sys.executable, "-Bc", PXE_CLIENT, client))
 
     site.kubectl("rollout", "status", "deployment/bessemer-dnsmasq-1", f"--timeout={WAIT_SECONDS}s")

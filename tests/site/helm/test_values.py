@@ -1,11 +1,15 @@
 """The checks that need only `helm template`."""
 
-from control_plane import Json
-from images import VERSION
-from release import MINIMAL, helm
-from released import CHART
-from tests.testbed.checks import check
+import pytest
+
 from tests.testbed.processes import output
+
+from .control_plane import Json
+from .images import VERSION
+from .release import MINIMAL, helm
+from .released import CHART
+
+pytestmark = [pytest.mark.full(shard=15), pytest.mark.usefixtures("kubernetes_programs")]
 
 
 def servers(*ranges: str) -> Json:
@@ -46,26 +50,34 @@ REFUSED: list[tuple[Json, str]] = [
 ]
 
 
-def check_values() -> None:
-    for values, expected in REFUSED:
-        result = helm("template", MINIMAL | values)
-        check(result.returncode and expected in result.stderr, f"{values}: no '{expected}' in: {result.stderr}")
-
-    first, second = (output(helm("template", MINIMAL)) for _ in range(2))
-    check(first == second and "\nkind: Secret" not in first, "the manifests vary, or hold a Secret")
-    check("helm.sh/hook" not in first, "`kubectl apply` would run the hooks of an upgrade")
-    bare = output(helm("template", MINIMAL | {"credentials.generate": False, "admin.enabled": False}))
-    check("-credentials" not in bare and "-admin" not in bare, "a disabled part was rendered")
-
-    without = output(helm("template", MINIMAL | {"conductor.storage": False}))
-    check("operation-logs" in first and "operation-logs" not in without, "a new release has no volume for its logs")
-    check(first.count("volumeClaimTemplates") == without.count("volumeClaimTemplates") + 1, "the volume has no claim")
-    own_logs = {"conductor.storage.size": "1Gi", "conductor.config.logs.dir": "/srv/logs"}
-    check('"dir" = "/srv/logs"' in output(helm("template", MINIMAL | own_logs)), "the user's logs.dir is not used")
-
-    check(f"appVersion: {VERSION}\n" in (CHART / "Chart.yaml").read_text(), f"appVersion is not {VERSION}")
+def render(values: Json) -> str:
+    return output(helm("template", MINIMAL | values))
 
 
-if __name__ == "__main__":
-    check_values()
-    print("values: ok")
+@pytest.mark.parametrize(("values", "expected"), REFUSED)
+def test_refused_values(values, expected):
+    result = helm("template", MINIMAL | values)
+    assert result.returncode and expected in result.stderr
+
+
+def test_manifests_suit_kubectl_apply():
+    manifests = render({})
+    assert manifests == render({})
+    assert "\nkind: Secret" not in manifests
+    assert "helm.sh/hook" not in manifests, "`kubectl apply` would run the hooks of an upgrade"
+
+
+def test_disabled_parts_are_not_rendered():
+    bare = render({"credentials.generate": False, "admin.enabled": False})
+    assert "-credentials" not in bare and "-admin" not in bare
+
+
+def test_conductors_have_a_volume_for_their_logs():
+    default, without = render({}), render({"conductor.storage": False})
+    assert "operation-logs" in default and "operation-logs" not in without
+    assert default.count("volumeClaimTemplates") == without.count("volumeClaimTemplates") + 1
+    assert '"dir" = "/srv/logs"' in render({"conductor.storage.size": "1Gi", "conductor.config.logs.dir": "/srv/logs"})
+
+
+def test_app_version():
+    assert f"appVersion: {VERSION}\n" in (CHART / "Chart.yaml").read_text()

@@ -1,26 +1,30 @@
 """A site grows to three hosts, and gets its routine maintenance."""
 
-import guide
-from checks import boot, credentials, events, hosts, machines, monitoring
-from lab import Lab, eventually
+import pytest
+
+from . import guide
+from .checks import boot, credentials, events, hosts, machines, monitoring
+from .rack import Rack, eventually
+
+pytestmark = pytest.mark.full(shard=13)
 
 
-def run(lab: Lab) -> None:
-    with lab.step("set up one host and three machines"):
-        first = lab.found(guide.INIT_RANGE)
-        monitoring.start_prometheus(first)
-        machines.set_up(lab, 3)
-    lab.verify(events.the_stream_has_every_event, boot.every_host_leases_addresses)
+def test_day_two(rack: Rack) -> None:
+    # Set up one host and three machines.
+    first = rack.found(guide.INIT_RANGE)
+    monitoring.start_prometheus(first)
+    machines.set_up(rack, 3)
+    rack.verify(events.the_stream_has_every_event, boot.every_host_leases_addresses)
 
-    with lab.step("grow to three hosts"):
-        second, third = lab.new_host(), lab.new_host()
-        token = first.follow(guide.JOIN_TOKEN)
-        second.follow(guide.JOIN, token=token)
-        lab.hosts.append(second)
-        hosts.check_join_tokens_are_refused(lab, third, token)
-        lab.join(third)
-        hosts.all_hosts_know_each_other(lab)
-    lab.verify(
+    # Grow to three hosts.
+    second, third = rack.new_host(), rack.new_host()
+    token = first.follow(guide.JOIN_TOKEN)
+    second.follow(guide.JOIN, token=token)
+    rack.hosts.append(second)
+    hosts.check_join_tokens_are_refused(rack, third, token)
+    rack.join(third)
+    hosts.all_hosts_know_each_other(rack)
+    rack.verify(
         monitoring.every_service_is_ready,
         boot.every_host_leases_addresses,
         events.the_stream_has_three_replicas,
@@ -46,22 +50,22 @@ def run(lab: Lab) -> None:
     )
 
 
-def _the_site_returns_after_a_power_cut(lab: Lab) -> None:
-    for host in lab.hosts:
+def _the_site_returns_after_a_power_cut(rack: Rack) -> None:
+    for host in rack.hosts:
         host.cut_power()
-    for host in lab.hosts:
+    for host in rack.hosts:
         host.boot()
-    for host in lab.hosts:
+    for host in rack.hosts:
         eventually(hosts.check_running, host)
-    hosts.all_hosts_know_each_other(lab)
+    hosts.all_hosts_know_each_other(rack)
 
 
-def _a_running_host_retires(lab: Lab) -> None:
-    lab.join()
-    retired = lab.hosts.pop(0)
+def _a_running_host_retires(rack: Rack) -> None:
+    rack.join()
+    retired = rack.hosts.pop(0)
     identity = credentials.admin_identity(retired)
-    lab.hosts[0].follow(guide.RETIRE, id=retired.id)
+    rack.hosts[0].follow(guide.RETIRE, id=retired.id)
     eventually(hosts.check_shut_down, retired)
-    credentials.check_refused(lab, identity)
-    hosts.all_hosts_know_each_other(lab)
-    boot.every_host_leases_addresses(lab)
+    credentials.check_refused(rack, identity)
+    hosts.all_hosts_know_each_other(rack)
+    boot.every_host_leases_addresses(rack)

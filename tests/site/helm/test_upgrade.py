@@ -2,22 +2,25 @@
 
 import json
 import shlex
-from collections.abc import Iterator
 
-from backups import await_backup, format_version, scheduled_backups
-from control_plane import Json
-from images import VERSION
-from lifecycle import BOOT_URL
-from machine import NAME, NODE, Machine
-from release import MINIMAL, WAIT_SECONDS, Release, helm
-from released import PREVIOUS_VERSION, released_chart
-from rollouts import repeating
-from tests.testbed.checks import check, check_contains
+import pytest
+
 from tests.testbed.processes import run
-from workstation import Workstation
+
+from .backups import await_backup, format_version, scheduled_backups
+from .control_plane import Json
+from .images import VERSION
+from .machine import NAME, NODE, Machine
+from .release import BOOT_URL, MINIMAL, WAIT_SECONDS, Release, helm
+from .released import PREVIOUS_VERSION, released_chart
+from .rollouts import repeating
+from .workstation import Workstation
+
+pytestmark = [pytest.mark.full(shard=15), pytest.mark.timeout(2 * 3600)]
 
 
-def version_upgrade(site: Release) -> Iterator[str]:
+@pytest.mark.parametrize("site", [PREVIOUS_VERSION], indirect=True)
+def test_upgrade(site: Release) -> None:
     site.kubectl("label", "namespace", site.namespace, "pod-security.kubernetes.io/enforce=restricted")
     site.upgrade(MINIMAL | {"admin.backup.keep": 2}, chart=released_chart(PREVIOUS_VERSION, site.processes.dir))
     await_version(site, PREVIOUS_VERSION)
@@ -26,19 +29,14 @@ def version_upgrade(site: Release) -> Iterator[str]:
     machine.enroll()
     machine.deploy()
     backup = await_backup(site)
-    yield f"install {PREVIOUS_VERSION}, deploy and back up"
     refuse(site, {"image.tag": PREVIOUS_VERSION, "api.imageTag": VERSION}, "the conductor pods would keep")
-    yield "refuse to upgrade only the members"
     refuse_without_member(site)
-    yield "refuse to upgrade without a member"
 
     upgrade(site)
     machine.version = VERSION
-    yield f"upgrade to {VERSION}"
     newest = await_backup(site)
     site.wait(lambda: scheduled_backups(site) == {backup, newest}, "only the two newest backups to remain")
-    check(format_version(site, newest) == 1, "compression was turned on by the upgrade")
-    yield "continue the backups"
+    assert format_version(site, newest) == 1, "compression was turned on by the upgrade"
 
     add_conductor_storage(site)
     machine.deploy("rebuild")
@@ -47,7 +45,6 @@ def version_upgrade(site: Release) -> Iterator[str]:
     site.settle()
     machine.check_operation_log(log)
     site.cli("event", "verify")
-    yield "add the conductors' volumes, and deploy again"
 
 
 def refuse(site: Release, changes: Json, reason: str) -> None:
@@ -55,9 +52,9 @@ def refuse(site: Release, changes: Json, reason: str) -> None:
     pods = "api-1", "api-2", "conductor-1", "image-cache-1"
     containers = list(map(site.container_id, pods))
     result = helm("upgrade", site.values | changes, f"--namespace={site.namespace}", f"--timeout={WAIT_SECONDS}s")
-    check_contains(result.stderr, "pre-upgrade hooks failed", "Helm's error")
-    check_contains(site.kubectl("logs", "job/bessemer-upgrade"), reason, "the hook's log")
-    check(list(map(site.container_id, pods)) == containers, "a refused upgrade has restarted a service")
+    assert "pre-upgrade hooks failed" in result.stderr, "Helm's error"
+    assert reason in site.kubectl("logs", "job/bessemer-upgrade"), "the hook's log"
+    assert list(map(site.container_id, pods)) == containers, "a refused upgrade has restarted a service"
 
 
 def refuse_without_member(site: Release) -> None:
@@ -86,12 +83,12 @@ def upgrade(site: Release) -> None:
     keys: list[str] = []
     with repeating(write):
         site.upgrade({})
-    check(read_state() == before, "the upgrade changed the cluster's id, a Secret, the backups or the node")
-    check(site.rest("GET", NODE)["extra"].keys() >= set(keys), "a write during the upgrade was lost")
-    check(len(upgrade_backups() - backups) == 1, "the upgrade did not take one backup")
+    assert read_state() == before, "the upgrade changed the cluster's id, a Secret, the backups or the node"
+    assert site.rest("GET", NODE)["extra"].keys() >= set(keys), "a write during the upgrade was lost"
+    assert len(upgrade_backups() - backups) == 1, "the upgrade did not take one backup"
     hooks = "--selector=app.kubernetes.io/component=upgrade"
     left = site.kubectl("get", "jobs,serviceaccounts,roles,rolebindings,configmaps", hooks, "--output=name")
-    check(not left, f"the hooks have left {left}")
+    assert not left, f"the hooks have left {left}"
     await_version(site, VERSION)
     site.cli("doctor")
 
@@ -108,7 +105,7 @@ def add_conductor_storage(site: Release) -> None:
     """Runs the command that Helm prints."""
     storage = {"conductor.storage.size": "1Gi"}
     refused = helm("upgrade", site.values | storage, f"--namespace={site.namespace}")
-    check("conductor.storage cannot be added" in refused.stderr, f"the upgrade was not refused: {refused.stderr}")
+    assert "conductor.storage cannot be added" in refused.stderr, f"the upgrade was not refused: {refused.stderr}"
     (delete,) = (line for line in refused.stderr.splitlines() if line.startswith("  kubectl "))
     run(*shlex.split(delete))
     site.upgrade(storage)

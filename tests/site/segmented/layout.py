@@ -9,7 +9,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from model.disks import GIB, MIB, Disk, image
+from tests.cluster.model.disks import GIB, MIB, Disk, image
 from tests.testbed import web
 from tests.testbed.checks import check
 from tests.testbed.cluster import Cluster
@@ -25,11 +25,11 @@ MAX_DRAWS = 40
 
 
 class Host(Namespace):
-    def __init__(self, site: Cluster, number: int) -> None:
-        super().__init__(site, 4 + number, MACHINES, BMCS)
+    def __init__(self, cluster: Cluster, number: int) -> None:
+        super().__init__(cluster, 4 + number, MACHINES, BMCS)
         self.name = f"host-{number}"
         self.address, self.bmc_address = self.addresses[MACHINES], self.addresses[BMCS]
-        self.dir = site.dir / self.name
+        self.dir = cluster.dir / self.name
         self.api = {"BESSEMER_API": f"https://{self.address}:6385", "BESSEMER_CA_FILE": f"{self.dir}/etc/ca.pem"}
         admin = f"{self.dir}/etc/admin"
         self.admin = self.api | {"BESSEMER_CERTIFICATE_FILE": f"{admin}.pem", "BESSEMER_KEY_FILE": f"{admin}-key.pem"}
@@ -38,15 +38,15 @@ class Host(Namespace):
 class Machine(System):
     """Its BMC fetches the virtual CD, and its agent knows only what that holds."""
 
-    def __init__(self, site: "Site", number: int) -> None:
+    def __init__(self, site: "SegmentedSite", number: int) -> None:
         super().__init__("Legacy")
         self.name, self.mac, self.uuid = f"machine-{number}", f"52:54:00:00:00:{number:02x}", str(uuid.uuid4())
-        self.disk = Disk(site.dir, self.name, 8 * GIB)
+        self.disk = Disk(site.cluster.dir, self.name, 8 * GIB)
         self.fetched: list[str] = []
         self._site = site
         self._agent: Process | None = None
         with site.bmcs.entered():
-            self.bmc = Bmc(site, self, host=site.bmcs.addresses[BMCS])
+            self.bmc = Bmc(site.cluster, self, host=site.bmcs.addresses[BMCS])
 
     def properties(self) -> Json:
         return {"UUID": self.uuid}
@@ -67,31 +67,32 @@ class Machine(System):
             self._start_agent(dict(re.findall(r"(api_urls|ca_sha256|token) ([!-~]+)", iso.decode("latin-1"))))
 
     def _start_agent(self, settings: dict[str, str]) -> None:
-        site, state = self._site, Path(tempfile.mkdtemp(dir=self._site.dir))
+        cluster = self._site.cluster
+        state = Path(tempfile.mkdtemp(dir=cluster.dir))
         (state / "boot-token").write_text(settings["token"])
         self.disk.attach(state / "sda")
         options = [f"--state-dir={state}", f"--steps-dir={state}/steps", f"--disk={state}/sda"]
         options += [f"--mac={self.mac}", f"--system-uuid={self.uuid}"]
         env = {"BESSEMER_API_URLS": settings["api_urls"], "BESSEMER_CA_SHA256": settings["ca_sha256"]}
-        with site.agents.entered():
-            self._agent = site.spawn(self.name, [site.programs / "bessemer-agent", *options], env)
+        with self._site.agents.entered():
+            self._agent = cluster.spawn(self.name, [cluster.programs / "bessemer-agent", *options], env)
 
 
-class Site(Cluster):
+class SegmentedSite:
     """Only `bessemer init` and the host managers write its files."""
 
-    def __init__(self) -> None:
-        create_bridges()
-        # The hosts replace the base class's services, and `init` creates their authority.
-        super().__init__(tls=False)
-        self.hosts = [Host(self, number) for number in (1, 2, 3)]
-        self.bmcs, self.agents = Namespace(self, 100, BMCS), Namespace(self, 100, MACHINES)
+    def __init__(self, cluster: Cluster) -> None:
+        create_bridges(cluster)
+        self.cluster = cluster
+        self.hosts = [Host(cluster, number) for number in (1, 2, 3)]
+        self.bmcs, self.agents = Namespace(cluster, 100, BMCS), Namespace(cluster, 100, MACHINES)
         # A manageable machine for each host's conductor.
         self.machines: dict[Host, Machine] = {}
         self._numbers = count(1)
-        self.cli("pki", "init", "--dir=pki")
-        self.outside = Outside(self, self._certificate("image-cache", "provider", "--host", REMOTE))
-        self.client_env = self.hosts[0].admin
+        # `init` creates the hosts' authority, so the cluster's own is a foreign one.
+        cluster.cli("pki", "issue", "image-cache", "provider", "--dir=pki", "--host", REMOTE)
+        self.outside = Outside(cluster, cluster.dir / "pki/image-cache-provider")
+        cluster.client_env = self.hosts[0].admin
         self._write_ramdisk()
 
     def add(self, host: Host) -> None:
@@ -99,35 +100,40 @@ class Site(Cluster):
         if host is self.hosts[0]:
             options.append("--nats=off")
         else:
-            options.append(f"--join={self.cli('host', 'join-token').strip()}")
+            options.append(f"--join={self.cluster.cli('host', 'join-token').strip()}")
         with host.entered():
-            output(self.run("bessemer", "init", *options, f"--ramdisk-dir={self.dir}/ramdisk", "--no-start"))
+            output(
+                self.cluster.run(
+                    "bessemer", "init", *options, f"--ramdisk-dir={self.cluster.dir}/ramdisk", "--no-start"
+                )
+            )
         self.start_hosts(host)
 
     def start_hosts(self, *hosts: Host) -> None:
         for host in hosts:
             with host.entered():
-                self.serve(host.name, [self.programs / "bessemer", "serve", "--dir", host.dir])
-        self.wait_until(lambda: all("ready" in self.log(it.name).splitlines() for it in hosts), "hosts to start")
-        self.wait_until(lambda: {it.name for it in hosts} <= self.online(), "their conductors")
+                self.cluster.serve(host.name, [self.cluster.programs / "bessemer", "serve", "--dir", host.dir])
+        names = {it.name for it in hosts}
+        self.cluster.wait_until(lambda: all("ready" in self.cluster.log(it).splitlines() for it in names), "the hosts")
+        self.cluster.wait_until(lambda: names <= self.online(), "their conductors")
 
     def online(self) -> set[str]:
-        return {it["id"] for it in self.json("conductor", "list") if it.get("online")}
+        return {it["id"] for it in self.cluster.json("conductor", "list") if it.get("online")}
 
     def enroll(self) -> None:
         hosts = {it.name: it for it in self.hosts}
         for _ in range(MAX_DRAWS):
             machine = Machine(self, next(self._numbers))
             options = f"--port={machine.mac}", f"--driver-info=redfish_address={machine.bmc.url}"
-            self.cli("node", "create", f"--name={machine.name}", "--driver=redfish", *options)
+            self.cluster.cli("node", "create", f"--name={machine.name}", "--driver=redfish", *options)
             self.machines.setdefault(hosts[self.status(machine)["conductor"]], machine)
             if len(self.machines) == len(hosts):
-                self.cli("node", "manage", *(it.name for it in self.machines.values()), *WAIT)
+                self.cluster.cli("node", "manage", *(it.name for it in self.machines.values()), *WAIT)
                 return
         check(False, f"only {[it.name for it in self.machines]} have nodes")
 
     def status(self, machine: Machine) -> Any:
-        return self.json("node", "show", machine.name)["status"]
+        return self.cluster.json("node", "show", machine.name)["status"]
 
     def publish(self, base: str = ORIGIN) -> tuple[int, str, str]:
         """Returns the build, URL and checksum of an image that no cache has."""
@@ -139,17 +145,19 @@ class Site(Cluster):
     def prepare(self, base: str) -> tuple[subprocess.CompletedProcess[str], set[str]]:
         """Prepares a new image. Returns the result, and the addresses that downloaded it."""
         _, url, checksum = self.publish(base)
-        result = self.run("bessemer", "image", "prepare", url, f"--checksum={checksum}", env=self.client_env)
+        result = self.cluster.run(
+            "bessemer", "image", "prepare", url, f"--checksum={checksum}", env=self.hosts[0].admin
+        )
         return result, self.outside.clients.get(url.removeprefix("s3:/"), set())
 
     def accepts(self, host: Host, token: str) -> bool:
-        result = self.run("bessemer", "node", "list", env=host.api | {"BESSEMER_TOKEN": token})
+        result = self.cluster.run("bessemer", "node", "list", env=host.api | {"BESSEMER_TOKEN": token})
         # Any other status is a failure, not a refusal.
         check(result.returncode in (0, 2), f"{host.name}: {result.stderr}")
         return result.returncode == 0
 
     def _write_ramdisk(self) -> None:
-        ramdisk = self.dir / "ramdisk"
+        ramdisk = self.cluster.dir / "ramdisk"
         ramdisk.mkdir()
         # With `inputs`, the conductor takes it for a generic ramdisk, which needs the site's addresses.
         for name in "vmlinuz", "initramfs.zst", "cmdline", "inputs":

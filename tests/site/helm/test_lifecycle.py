@@ -1,58 +1,55 @@
 """The procedures of docs/guides/kubernetes.md, with load balancers and restricted Pod Security."""
 
 import ssl
-from collections.abc import Iterator
 from functools import partial
 
-from backups import await_backup, format_version
-from images import OTHER_TAG, program
-from machine import BMC_PASSWORD, NAME, NODE, SAMPLE_URL, Machine, sample_digest
-from network import SERVERS
-from release import BALANCER, MINIMAL, Release, helm
-from rollouts import check_rollout_waited, repeating
+import pytest
+
 from tests.testbed import web
-from tests.testbed.checks import check
 from tests.testbed.processes import run
-from workstation import Workstation
+
+from .backups import await_backup, format_version
+from .images import OTHER_TAG, program
+from .machine import BMC_PASSWORD, NAME, NODE, SAMPLE_URL, Machine, sample_digest
+from .network import SERVERS
+from .release import BOOT_URL, MINIMAL, Release, helm
+from .rollouts import check_rollout_waited, repeating
+from .workstation import Workstation
+
+pytestmark = [pytest.mark.full(shard=15), pytest.mark.timeout(2 * 3600)]
 
 DATA = "/var/lib/bessemer"
-BOOT_URL = f"http://{BALANCER['conductors'][0]}:6387/v1/boot.ipxe"
 MEMBERS = "--selector=app.kubernetes.io/name=bessemer,app.kubernetes.io/component=api"
 
 
-def lifecycle(site: Release) -> Iterator[str]:
+def test_lifecycle(site: Release) -> None:
     site.kubectl("label", "namespace", site.namespace, "pod-security.kubernetes.io/enforce=restricted")
     site.upgrade(MINIMAL)
     site.cli("doctor")
-    yield "install"
+
     machine = Machine(site, BOOT_URL)
     machine.enroll()
     machine.deploy()
     log = machine.operation_log()
-    yield "deploy through REST"
-    for step in (access, upgrade):
-        step(site)
-        yield step.__name__
+    access(site)
+    upgrade(site)
     machine.check_operation_log(log)
-    yield "keep operation logs"
     for step in (renew, lose_volume, resize, restore, reinstall):
         step(site)
-        yield step.__name__
     machine.deploy("rebuild")
     site.cli("event", "verify")
-    yield "deploy again"
     site.uninstall()
 
 
 def access(site: Release) -> None:
     anonymous = web.request("GET", f"https://bessemer.{site.namespace}.svc:6380/v1/nodes", tls=site.tls())
-    check(anonymous.status == 401, "REST needs no login")
-    check(site.request("GET", "nodes", password=b"wrong").status == 401, "REST accepts a wrong password")
+    assert anonymous.status == 401, "REST needs no login"
+    assert site.request("GET", "nodes", password=b"wrong").status == 401, "REST accepts a wrong password"
     ports = site.get("services/bessemer-api-external")["spec"]["ports"]
-    check([port["name"] for port in ports] == ["grpc"], "more than gRPC is exposed by default")
+    assert [port["name"] for port in ports] == ["grpc"], "more than gRPC is exposed by default"
     for pod in ("api-1", "conductor-1", "image-cache-1", "admin-1"):
         files = site.exec(pod, "find", "/etc/bessemer", "-name", "ca*.pem", "-printf", "%f\\n").split()
-        check(set(files) == {"ca.pem"}, f"{pod} must have the authority's certificate, and not its key: {files}")
+        assert set(files) == {"ca.pem"}, f"{pod} must have the authority's certificate, and not its key: {files}"
 
     Workstation(site, "anna").cli("node", "set", NAME, "--property", "rack=1")
 
@@ -75,10 +72,10 @@ def upgrade(site: Release) -> None:
     # To resolve the image's name, a member must reach a cache.
     with repeating(lambda: workstation.cli("node", "rebuild", NAME, "--image", "sample", "--dry-run")):
         site.upgrade(changes)
-    check(site.container_id("api-1") != member, "the members were not restarted")
+    assert site.container_id("api-1") != member, "the members were not restarted"
     for component in ("api", "conductor", "image-cache"):
         check_rollout_waited(site, f"{component}-2", f"{component}-1")
-    check(site.secrets() == secrets, "the upgrade changed a Secret")
+    assert site.secrets() == secrets, "the upgrade changed a Secret"
     site.wait(lambda: web.request("GET", f"http://{SERVERS}:8222/jsz").json()["messages"], "events in NATS")
     site.cli("doctor")
 
@@ -100,22 +97,22 @@ def renew(site: Release) -> None:
     certificate, container, others = served(), site.container_id("api-1"), site.secret("conductor-tls")
     site.run_credentials_job()
     site.wait(lambda: served() != certificate, "the new certificate")
-    check(container and site.container_id("api-1") == container, "the renewal restarted a member")
-    check(site.secret("conductor-tls") == others, "certificates were renewed early")
+    assert container and site.container_id("api-1") == container, "the renewal restarted a member"
+    assert site.secret("conductor-tls") == others, "certificates were renewed early"
     # Each kubelet updates its member's files at another time.
     for number in (1, 2, 3):
         site.wait(partial(site.rest, "GET", NODE, member=number), f"member {number} to accept the new password")
         response = site.request("GET", NODE, password=old_password, member=number)
-        check(response.status == 401, f"member {number} still accepts the old password")
+        assert response.status == 401, f"member {number} still accepts the old password"
 
 
 def lose_volume(site: Release) -> None:
     site.delete("pvc/data-bessemer-api-1", "pod/bessemer-api-1")
     site.wait(lambda: "its data directory is empty" in site.log("api-1"), "the member to refuse to start")
-    check(not site.is_ready("api-1"), "a member without data is ready")
+    assert not site.is_ready("api-1"), "a member without data is ready"
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "bessemer-api-2"}}
     response = site.api.request("POST", f"/api/v1/namespaces/{site.namespace}/pods/bessemer-api-2/eviction", eviction)
-    check(response.status == 429, "the disruption budget allows the loss of the quorum")
+    assert response.status == 429, "the disruption budget allows the loss of the quorum"
     site.cli("cluster", "remove", "1")
     site.delete("pvc/data-bessemer-api-1", "pod/bessemer-api-1")
     site.add_member(1)
@@ -125,7 +122,7 @@ def lose_volume(site: Release) -> None:
 
 def resize(site: Release) -> None:
     refused = helm("upgrade", site.values | {"api.replicas": 1}, f"--namespace={site.namespace}")
-    check("api.confirmResize=3-to-1" in refused.stderr, "an unconfirmed change of api.replicas was accepted")
+    assert "api.confirmResize=3-to-1" in refused.stderr, "an unconfirmed change of api.replicas was accepted"
     for number in ("3", "2"):
         site.cli("cluster", "remove", number)
     site.upgrade({"api.replicas": 1, "api.confirmResize": "3-to-1"})
@@ -140,10 +137,10 @@ def restore(site: Release) -> None:
     """Restores a compressed backup that the chart's schedule has made."""
     site.cli("cluster", "backup", "--compress=false", "plain.backup")
     plain = site.exec("admin-1", "cat", "plain.backup")
-    check(NAME in plain and BMC_PASSWORD not in plain, "the BMC's password is not sealed")
+    assert NAME in plain and BMC_PASSWORD not in plain, "the BMC's password is not sealed"
     name, backup = await_backup(site), site.processes.dir / "backups"
     site.kubectl("cp", f"bessemer-admin-1:{DATA}", str(backup))
-    check(format_version(site, name) == 2, "the scheduled backup is not compressed")
+    assert format_version(site, name) == 2, "the scheduled backup is not compressed"
 
     site.upgrade({"maintenance": True}, wait=False)
     site.delete("pod", MEMBERS)
@@ -169,5 +166,5 @@ def reinstall(site: Release) -> None:
     site.kubectl("delete", *keys)
     site.kubectl("create", "--filename=-", stdin=saved)
     site.upgrade({})
-    check(site.secrets() == secrets, "the reinstallation changed a Secret")
-    check(site.rest("GET", NODE)["provision_state"] == "active", "the node was lost")
+    assert site.secrets() == secrets, "the reinstallation changed a Secret"
+    assert site.rest("GET", NODE)["provision_state"] == "active", "the node was lost"

@@ -2,26 +2,28 @@
 
 import shlex
 import time
-from collections.abc import Iterator
 
-from control_plane import Json
-from images import OTHER_TAG
-from release import MINIMAL, Release, helm
-from released import released_chart
-from rollouts import check_rollout_waited
-from tests.testbed.checks import check
+import pytest
+
 from tests.testbed.processes import output, run
+
+from .control_plane import Json
+from .images import OTHER_TAG
+from .release import MINIMAL, Release, helm
+from .released import released_chart
+from .rollouts import check_rollout_waited
+
+pytestmark = [pytest.mark.full(shard=15), pytest.mark.timeout(2 * 3600)]
 
 CHANGE: Json = {"timing.electionTimeoutMilliseconds": 2500}
 
 
-def quorum(site: Release) -> Iterator[str]:
-    for step in (install_released_chart, repair_first_member, roll_back_wrong_key):
-        step(site)
-        yield step.__name__
+def test_quorum(site: Release) -> None:
+    install_released_chart(site)
+    repair_first_member(site)
+    roll_back_wrong_key(site)
     site.uninstall()
     refuse_only_unsafe_rollouts(site)
-    yield refuse_only_unsafe_rollouts.__name__
 
 
 def install_released_chart(site: Release) -> None:
@@ -41,11 +43,11 @@ def repair_first_member(site: Release) -> None:
 
     refused = helm("upgrade", site.values | CHANGE, namespace)
     check_writes_continue(site, 2, 3)
-    check("Not ready: bessemer-api-1." in refused.stderr, f"the upgrade was not refused: {refused.stderr}")
+    assert "Not ready: bessemer-api-1." in refused.stderr, f"the upgrade was not refused: {refused.stderr}"
     pause, replace, resume = (line for line in refused.stderr.splitlines() if line.startswith("  kubectl "))
 
     run(*shlex.split(pause))
-    check(resume in output(helm("upgrade", site.values | CHANGE, namespace)), "the notes do not mention the pause")
+    assert resume in output(helm("upgrade", site.values | CHANGE, namespace)), "the notes do not mention the pause"
     check_writes_continue(site, 2, 3)
     run("helm", "rollback", "bessemer", namespace)
     site.upgrade(CHANGE | {"tolerations": [{"key": "reserved", "operator": "Exists"}]}, wait=False)
@@ -96,7 +98,7 @@ def refuse_only_unsafe_rollouts(site: Release) -> None:
             set_ready(site, number, state == "+")
         result = helm("upgrade", site.values | changes, f"--namespace={site.namespace}", "--dry-run=server")
         is_expected = result.returncode == 0 if is_allowed else "could lose the quorum" in result.stderr
-        check(is_expected, f"{states} {changes}: {result.stderr or 'not refused'}")
+        assert is_expected, f"{states} {changes}: {result.stderr or 'not refused'}"
     site.uninstall()
 
 
@@ -118,5 +120,5 @@ def check_writes_continue(site: Release, *members: int) -> None:
         write(site)
         for number, container in containers.items():
             is_running = container and site.container_id(f"api-{number}") == container
-            check(is_running, f"member {number} was stopped, although the quorum needs it")
+            assert is_running, f"member {number} was stopped, although the quorum needs it"
         time.sleep(0.2)

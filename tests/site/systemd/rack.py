@@ -1,7 +1,7 @@
 """The hosts and machines of one scenario.
 
 Needs cgroup v2, alone or beside v1. A lost host's packets are dropped, not refused. Every run
-leaves the journals, configurations and commands in target/site/logs/SCENARIO.
+leaves the journals, configurations and commands in target/site/logs/TEST.
 
 No firmware runs: the DHCP probes check the offers and download the boot files, and those for arm64
 are placeholders. libfaketime shifts the clocks, but not for `nats-server` or the times of files.
@@ -9,19 +9,20 @@ are placeholders. libfaketime shifts the clocks, but not for `nats-server` or th
 
 import shutil
 import time
-import traceback
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import ParamSpec, TypeVar
 
-import guide
-import network
-from host import Host
-from servers import Server
-from tests.testbed.checks import Failure, check
+import pytest
+
+from tests.testbed.checks import check
 from tests.testbed.cluster import Cluster
+
+from . import guide, network
+from .host import Host
+from .servers import Server
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -35,31 +36,29 @@ ARM64_RAMDISK = "/usr/share/bessemer/ramdisk/arm64"
 class Inputs:
     root: Path
     package: Path
-    old_package: Path | None
     logs: Path
+    old_package: Path | None = None
 
 
-class Lab(ExitStack):
-    """Must run in the namespaces of `run_isolated`, whose end removes what it has started."""
+class Rack(ExitStack):
+    """Must run in the namespaces of the fixture `rack`, whose end removes what it has started."""
 
-    def __init__(self, inputs: Inputs) -> None:
+    def __init__(self, inputs: Inputs, subtests: pytest.Subtests) -> None:
         super().__init__()
         network.create()
-        self.inputs = inputs
+        self.inputs, self._subtests = inputs, subtests
         # The hosts that are up and belong to the site.
         self.hosts: list[Host] = []
         self.servers: list[Server] = []
-        # It starts no services here. The machines run their agents through it.
         # It starts no service, only the hosts and machines. `bessemer init` makes the site's keys.
-        self._processes = Cluster(directory=Path("/run/lab"), tls=False)
-        self.dir = self._processes.dir
+        self._cluster = Cluster(directory=Path("/run/rack"), tls=False)
+        self.dir = self._cluster.dir
         self.free_addresses = iter(network.HOSTS)
-        self._failed: list[str] = []
-        self.callback(self._finish)
+        self.callback(self._save_logs)
 
     def new_host(self, package: Path | None = None) -> Host:
         """Boots a host at the next address, and installs the packages."""
-        host = Host(next(self.free_addresses), self.inputs.root, self._processes, self.inputs.logs)
+        host = Host(next(self.free_addresses), self.inputs.root, self._cluster, self.inputs.logs)
         self.callback(host.save_logs)
         host.boot()
         self.install(host, package or self.inputs.package)
@@ -94,36 +93,21 @@ class Lab(ExitStack):
         host = self.hosts[0]
         host.path("/root/password").write_text("the BMC password\n")
         for number in range(1, count + 1):
-            server, bmc = Server(self._processes, str(number)), f"10.0.7.{20 + number}"
+            server, bmc = Server(self._cluster, str(number)), f"10.0.7.{20 + number}"
             server.start_bmc(bmc)
             # The guide tells scripts to add --yes.
             host.shell(f"{guide.ENROLL.line(bmc=bmc, name=server.node)} --yes")
             self.servers.append(server)
 
-    @contextmanager
-    def step(self, what: str) -> Iterator[None]:
-        """A step that later ones depend on: its failure ends the scenario."""
-        start, result = time.monotonic(), "FAILED"
-        try:
-            yield
-            result = "ok"
-        finally:
-            print(f"{time.strftime('%T')} {what}: {result}, {time.monotonic() - start:.0f} s")
-
-    def verify(self, *checks: Callable[["Lab"], None]) -> None:
-        """Runs every check. If one fails, the scenario continues, and fails at its end."""
+    def verify(self, *checks: Callable[["Rack"], None]) -> None:
+        """Runs each check as a subtest, so the scenario continues after a failure."""
         for each in checks:
-            try:
-                with self.step("  " + each.__name__.replace("_", " ").strip()):
-                    each(self)
-            except Exception:
-                traceback.print_exc()
-                self._failed.append(each.__name__)
+            with self._subtests.test(each.__name__.lstrip("_")):
+                each(self)
 
-    def _finish(self) -> None:
+    def _save_logs(self) -> None:
         for log in self.dir.glob("*.log"):
             shutil.copy(log, self.inputs.logs)
-        check(not self._failed, f"failed: {', '.join(self._failed)}")
 
 
 def _add_arm64_placeholders(host: Host) -> None:
@@ -142,7 +126,7 @@ def eventually(assertion: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> 
     while True:
         try:
             return assertion(*args, **kwargs)
-        except (Failure, OSError):
+        except (AssertionError, OSError):
             if time.monotonic() > deadline:
                 raise
             time.sleep(0.5)

@@ -1,1 +1,0 @@
-"""Each scenario starts with empty hosts."""
