@@ -249,7 +249,7 @@ pub(super) async fn rotate(
     what: &str,
 ) -> Result<v1::RotateCredentialResponse, Failure> {
     let request =
-        message!(v1::RotateCredentialRequest { credential: credential.as_str().to_owned() });
+        message!(v1::RotateCredentialRequest { credential: credential.into_str().to_owned() });
     let response = session.client.rotate_credential(request).await?;
     if session.format.is_data() {
         session.format.data(&json(&response))?;

@@ -1,8 +1,7 @@
 //! `bessemer support-bundle`: collects diagnostics into one archive.
 
 use std::cmp::Reverse;
-use std::fs::File;
-use std::io::{self, Seek, Write};
+use std::io::{self, Seek};
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -65,13 +65,6 @@ pub(crate) enum Kind {
     Runbook,
 }
 
-impl Kind {
-    #[deprecated = "STRUM"]
-    const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum TemplateCommand {
     /// Create an entry.
@@ -143,7 +136,7 @@ pub(crate) struct Delete {
 impl Fields {
     fn spec(self, kind: Kind) -> TemplateSpec {
         TemplateSpec {
-            kind: kind.as_str().to_owned(),
+            kind: kind.into_str().to_owned(),
             name: self.name,
             description: self.description,
             steps: self.steps.0,
@@ -158,7 +151,7 @@ impl Fields {
 
 impl TemplateCommand {
     pub(crate) async fn run(self, session: &Session, kind: Kind) -> Result<(), Failure> {
-        let kind_name = kind.as_str().to_owned();
+        let kind_name = kind.into_str().to_owned();
         let template = match self {
             Self::List => return list(session, kind_name).await,
             Self::Delete(Delete { name, mutation }) => {

@@ -316,7 +316,7 @@ fn may(who: &Who, what: &str, need: Option<Need>) -> Result<(), Refusal> {
     let denied =
         |needed| Refusal::Denied { who: identity.to_string(), what: what.to_owned(), needed };
     if !roles.contains(&identity.role.calls_as()) {
-        let roles: Vec<_> = roles.iter().map(|role| role.as_str()).collect();
+        let roles: Vec<_> = roles.iter().map(|role| role.into_str()).collect();
         return Err(denied(match roles.as_slice() {
             [] => "a role that does not exist".to_owned(),
             roles => format!("the role {}", roles.join(" or ")),

@@ -36,11 +36,6 @@ pub enum Role {
 }
 
 impl Role {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// Whether this is a user role, which may authenticate by token.
     #[must_use]
     pub const fn is_of_a_person(self) -> bool {
@@ -67,7 +62,7 @@ impl FromStr for Role {
     type Err = InvalidIdentity;
 
     fn from_str(text: &str) -> Result<Self, InvalidIdentity> {
-        Self::VARIANTS.iter().copied().find(|role| role.as_str() == text).ok_or_else(|| InvalidIdentity {
+        Self::VARIANTS.iter().copied().find(|role| role.into_str() == text).ok_or_else(|| InvalidIdentity {
             given: text.to_owned(),
             reason: "is not a role; use one of admin, operator, auditor, reader, member, conductor, image-cache and agent",
         })

@@ -1,6 +1,6 @@
 //! Firmware components, and the names that select them.
 
-use strum::{EnumString, IntoStaticStr, VariantArray};
+use strum::{EnumString, IntoStaticStr};
 
 /// The part of a machine that an image is for. It decides how the image becomes active.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, EnumString, IntoStaticStr)]
@@ -18,11 +18,6 @@ pub enum Role {
 }
 
 impl Role {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// The role that the words of a name or an id indicate.
     #[must_use]
     pub fn named(text: &str) -> Self {

@@ -66,13 +66,6 @@ pub enum Activation {
     PowerCycle,
 }
 
-impl Activation {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 /// What is known of an image after the BMC has written it.
 #[derive(Debug, Clone, Copy)]
 pub struct Progress<'a> {

@@ -186,7 +186,7 @@ mod tests {
         let lines = Vec::from_iter(
             Algorithm::VARIANTS.iter().map(|&algorithm| format!("{}  d", digest(algorithm, 'b'))),
         );
-        let [weak, middle, strong] = &lines;
+        let [weak, middle, strong] = &lines[..] else { panic!("there are three algorithms") };
         let strongest = digest(Algorithm::Sha512, 'b');
         assert_eq!(found(&format!("{weak}\n{strong}\n{middle}"), "d"), Ok(strongest.clone()));
         assert_eq!(found(&format!("{strong}\n{middle}\n{weak}"), "d"), Ok(strongest.clone()));

@@ -30,11 +30,6 @@ const XZ_MEMORY_BYTES: u64 = 128 << 20;
 const ZSTD_WINDOW_LOG: u32 = 27;
 
 impl Compression {
-    #[deprecated = "STRUM"]
-    pub const fn name(self) -> &'static str {
-        self.into_str()
-    }
-
     /// Returns a decompressing reader that verifies the trailer: a truncated or damaged source is
     /// an error of kind `UnexpectedEof`, `InvalidData` or `InvalidInput`.
     ///

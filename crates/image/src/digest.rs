@@ -36,11 +36,6 @@ pub enum Algorithm {
 }
 
 impl Algorithm {
-    #[deprecated = "STRUM"]
-    pub const fn name(self) -> &'static str {
-        self.into_str()
-    }
-
     /// Length of a digest in bytes.
     pub const fn digest_bytes(self) -> usize {
         match self {
@@ -74,7 +69,7 @@ impl FromStr for Algorithm {
         Self::VARIANTS
             .iter()
             .copied()
-            .find(|algorithm| text.eq_ignore_ascii_case(algorithm.name()))
+            .find(|algorithm| text.eq_ignore_ascii_case(algorithm.into_str()))
             .ok_or_else(|| InvalidDigest::UnknownAlgorithm { name: text.to_owned() })
     }
 }
@@ -169,8 +164,8 @@ enum State {
 impl fmt::Debug for State {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Md5(_) => formatter.write_str(Algorithm::Md5.name()),
-            Self::Sha2(algorithm, _) => formatter.write_str(algorithm.name()),
+            Self::Md5(_) => formatter.write_str(Algorithm::Md5.into_str()),
+            Self::Sha2(algorithm, _) => formatter.write_str(algorithm.into_str()),
         }
     }
 }

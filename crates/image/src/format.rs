@@ -46,13 +46,6 @@ pub enum DiskFormat {
     Vdi,
 }
 
-impl DiskFormat {
-    #[deprecated = "STRUM"]
-    pub const fn name(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 /// An error from parsing a format name.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 #[error("disk format `{name}` is not one of raw, qcow2, vmdk, vhd, vhdx, vdi")]
@@ -65,7 +58,7 @@ impl FromStr for DiskFormat {
 
     fn from_str(name: &str) -> Result<Self, UnknownDiskFormat> {
         let lower = name.to_ascii_lowercase();
-        let known = Self::VARIANTS.iter().copied().find(|format| format.name() == lower);
+        let known = Self::VARIANTS.iter().copied().find(|format| format.into_str() == lower);
         match lower.as_str() {
             // Ironic's inspector calls partitioned raw disks `gpt` and users copy that.
             "gpt" | "mbr" | "iso" => Ok(Self::Raw),
@@ -290,12 +283,12 @@ mod tests {
     #[test]
     fn parses_common_format_names() {
         for &format in DiskFormat::VARIANTS {
-            assert_eq!(format.name().to_ascii_uppercase().parse(), Ok(format));
+            assert_eq!(format.into_str().to_ascii_uppercase().parse(), Ok(format));
         }
         assert_eq!(("GPT".parse(), "vpc".parse()), (Ok(DiskFormat::Raw), Ok(DiskFormat::Vhd)));
         let unknown = "qed".parse::<DiskFormat>().unwrap_err().to_string();
         assert!(
-            DiskFormat::VARIANTS.iter().all(|format| unknown.contains(format.name())),
+            DiskFormat::VARIANTS.iter().all(|format| unknown.contains(format.into_str())),
             "{unknown}"
         );
     }

@@ -11,7 +11,6 @@ use std::sync::OnceLock;
 
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanProcessor};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::Level;
 use tracing_subscriber::filter::filter_fn;
@@ -138,7 +137,7 @@ pub fn init_instance(
     let traces = tracing_opentelemetry::layer().with_tracer(tracer).with_filter(is_traced);
     let logs = if let Some(path) = &config.file {
         fmt::layer()
-            .with_writer(Mutex::new(Redacting(append(path)?)))
+            .with_writer(file_writer(path)?)
             .with_ansi(false)
             .map_event_format(Limited::new)
             .boxed()
@@ -164,9 +163,11 @@ pub fn init_instance(
     Ok(Guard(()))
 }
 
-fn append(path: &Path) -> Result<File, TelemetryError> {
+#[expect(clippy::disallowed_types, reason = "tracing takes only this mutex as a writer")]
+fn file_writer(path: &Path) -> Result<std::sync::Mutex<Redacting<File>>, TelemetryError> {
     let file = File::options().create(true).append(true).open(path);
-    file.map_err(|source| TelemetryError::File { path: path.to_owned(), source })
+    let file = file.map_err(|source| TelemetryError::File { path: path.to_owned(), source })?;
+    Ok(Redacting(file).into())
 }
 
 /// Sends traces to the site's collector, or with `off` to none. `None` restores the configured one.

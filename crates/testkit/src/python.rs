@@ -12,7 +12,7 @@ use std::process::Command;
 pub fn python(directory: &Path, package: &str) -> PathBuf {
     let environment = directory.join(package);
     let lock = fs::File::create(directory.join(format!("{package}.lock"))).expect("can be written");
-    lock.lock();
+    lock.lock().expect("can be locked");
     let python = environment.join("bin/python");
     let made = environment.join("made");
     if !made.exists() {

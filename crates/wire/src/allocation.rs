@@ -35,7 +35,7 @@ pub fn to_proto(allocation: &Allocation) -> v1::Allocation {
             extra: Some(json::stored_to_proto(&spec.extra)),
         }),
         status: Some(v1::AllocationStatus {
-            state: allocation.outcome.as_str().to_owned(),
+            state: allocation.outcome.into_str().to_owned(),
             node_id: allocation.outcome.node().map(|node| node.to_string()).unwrap_or_default(),
             failed_condition: allocation.failed_condition.clone().unwrap_or_default(),
             last_error,

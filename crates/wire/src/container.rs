@@ -10,7 +10,7 @@ use bessemer_proto::v1;
 #[must_use]
 pub fn options_to_proto(options: &BootcOptions) -> v1::BootcOptions {
     let BootcOptions { authorized_keys, tpm2_luks, filesystem } = options.clone();
-    let filesystem = filesystem.map_or("", RootFilesystem::as_str).to_owned();
+    let filesystem = filesystem.map_or("", |it| it.into_str()).to_owned();
     v1::BootcOptions { authorized_keys, tpm2_luks, filesystem }
 }
 

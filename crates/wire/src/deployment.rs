@@ -60,8 +60,8 @@ pub fn spec_to_proto(spec: &DeploymentSpec) -> v1::DeploymentSpec {
         kernel: input.kernel().unwrap_or_default().to_owned(),
         ramdisk: input.ramdisk.unwrap_or_default(),
         kernel_arguments: input.kernel_arguments.unwrap_or_default().to_string(),
-        deploy_interface: spec.deploy_interface.as_str().to_owned(),
-        image_download_source: spec.image_download_source.as_str().to_owned(),
+        deploy_interface: spec.deploy_interface.into_str().to_owned(),
+        image_download_source: spec.image_download_source.into_str().to_owned(),
         anaconda: input.installer.map(|installer| v1::AnacondaOptions {
             stage2: installer.stage2.unwrap_or_default(),
             ks_template: installer.ks_template.unwrap_or_default(),
@@ -84,7 +84,7 @@ pub fn partitions_to_proto(layout: &PartitionLayout) -> v1::PartitionLayout {
         root_gb: input.root_gb.unwrap_or_default(),
         swap_mb: input.swap_mb.unwrap_or_default(),
         ephemeral_gb: input.ephemeral_gb.unwrap_or_default(),
-        ephemeral_format: input.ephemeral_format.map_or("", |it| it.as_str()).to_owned(),
+        ephemeral_format: input.ephemeral_format.map_or("", |it| it.into_str()).to_owned(),
         preserve_ephemeral: input.preserve_ephemeral,
     }
 }

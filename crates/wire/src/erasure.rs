@@ -1,6 +1,6 @@
 //! Erase reports as messages and as text.
 
-use bessemer_domain::disk::erasure::{ChainedReport, EraseReport, Level, Medium, Outcome};
+use bessemer_domain::disk::erasure::{ChainedReport, EraseReport, Medium, Outcome};
 use bessemer_proto::v1;
 
 use crate::{quantity, time};
@@ -21,8 +21,8 @@ pub fn medium_to_proto(medium: Medium) -> v1::MediumErasure {
     message.verification = medium.verification;
     message.verified_bytes = medium.verified_bytes;
     message.note = medium.note;
-    message.outcome = medium.outcome.as_str().into();
-    message.level = medium.level.map_or("", Level::as_str).into();
+    message.outcome = medium.outcome.into_str().into();
+    message.level = medium.level.map_or("", |it| it.into_str()).into();
     message
 }
 
@@ -32,7 +32,7 @@ pub fn medium_from_proto(message: v1::MediumErasure) -> Medium {
     Medium {
         outcome: [Outcome::Erased, Outcome::Skipped, Outcome::Unknown]
             .into_iter()
-            .find(|it| it.as_str() == message.outcome)
+            .find(|it| it.into_str() == message.outcome)
             .unwrap_or_default(),
         level: message.level.parse().ok(),
         device: message.device,
@@ -61,7 +61,7 @@ pub fn to_proto(chained: &ChainedReport) -> v1::NodeEraseReport {
         serial_numbers: report.identity.serials,
         step: report.step,
         tool: report.erasure.tool,
-        minimum_level: report.erasure.minimum_level.map_or("", Level::as_str).to_owned(),
+        minimum_level: report.erasure.minimum_level.map_or("", |it| it.into_str()).to_owned(),
         media: report.erasure.media.into_iter().map(medium_to_proto).collect(),
         ordered_by: report.ordered_by,
         conductor: report.conductor,
@@ -79,8 +79,8 @@ pub fn to_proto(chained: &ChainedReport) -> v1::NodeEraseReport {
 pub fn summary(report: &v1::NodeEraseReport) -> Vec<(&'static str, String)> {
     let counts =
         [Outcome::Erased, Outcome::Skipped, Outcome::Failed, Outcome::Unknown].map(|outcome| {
-            let count = report.media.iter().filter(|it| it.outcome == outcome.as_str()).count();
-            format!("{count} {}", outcome.as_str())
+            let count = report.media.iter().filter(|it| it.outcome == outcome.into_str()).count();
+            format!("{count} {}", outcome.into_str())
         });
     let mut fields = vec![
         ("Node", format!("{} ({})", report.node_name, report.node_id)),

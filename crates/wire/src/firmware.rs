@@ -73,7 +73,7 @@ fn group_to_proto((comparison, nodes): (Comparison<'_>, Vec<&Node>)) -> v1::Drif
     nodes.sort_unstable();
     message!(v1::DriftGroup {
         baseline: comparison.baseline.to_owned(),
-        drift: comparison.drift.as_str().to_owned(),
+        drift: comparison.drift.into_str().to_owned(),
         differences: comparison.differences.into_iter().map(difference_to_proto).collect(),
         stale: comparison.is_stale,
         nodes

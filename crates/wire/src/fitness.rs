@@ -15,7 +15,7 @@ pub(crate) fn alerts_to_proto(node: &Node) -> Vec<v1::Alert> {
     let messages = alerts.into_iter().map(|(source, alert)| {
         message!(v1::Alert {
             source: source.clone(),
-            severity: alert.severity.as_str().to_owned(),
+            severity: alert.severity.into_str().to_owned(),
             message: alert.message.clone(),
             since: Some(time::to_proto(alert.since)),
         })

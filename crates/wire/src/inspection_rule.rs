@@ -51,7 +51,7 @@ fn condition_to_proto(condition: &Condition) -> v1::InspectionCondition {
     let not = if condition.negated { "!" } else { "" };
     v1::InspectionCondition {
         field: condition.field.clone(),
-        op: format!("{not}{}", condition.op.as_str()),
+        op: format!("{not}{}", condition.op.into_str()),
         value: value_to_proto(&condition.value),
         multiple: match condition.multiple {
             Multiple::Any => "any".to_owned(),
@@ -65,7 +65,7 @@ fn condition_to_proto(condition: &Condition) -> v1::InspectionCondition {
 
 fn action_to_proto(action: &Action) -> v1::InspectionAction {
     v1::InspectionAction {
-        op: action.op.as_str().to_owned(),
+        op: action.op.into_str().to_owned(),
         field: action.field.clone(),
         value: value_to_proto(&action.value),
     }

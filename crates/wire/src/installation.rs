@@ -9,7 +9,7 @@ use crate::time;
 #[must_use]
 pub fn report_to_proto(report: &InstallerReport) -> v1::InstallerReport {
     v1::InstallerReport {
-        status: report.status.as_str().to_owned(),
+        status: report.status.into_str().to_owned(),
         message: report.message.clone(),
         at: Some(time::to_proto(report.at)),
     }

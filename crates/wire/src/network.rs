@@ -7,9 +7,9 @@ use bessemer_proto::v1;
 #[must_use]
 pub fn to_proto(attachment: &Attachment) -> v1::NetworkStatus {
     let mut status = v1::NetworkStatus::default();
-    status.network = attachment.applied.as_ref().map_or("", |it| it.network.as_str()).to_owned();
+    status.network = attachment.applied.as_ref().map_or("", |it| it.network.into_str()).to_owned();
     status.moving_to =
-        attachment.pending.as_ref().map_or("", |it| it.target.network.as_str()).to_owned();
+        attachment.pending.as_ref().map_or("", |it| it.target.network.into_str()).to_owned();
     let bindings = attachment.latest().into_iter().flat_map(|it| &it.bindings);
     status.bindings = bindings.map(ToString::to_string).collect();
     status.error = attachment.failure.clone().unwrap_or_default();

@@ -1,7 +1,6 @@
 //! Nodes as callers see them.
 
-use bessemer_domain::bmc::{BootOnce, IndicatorState, Management, PowerState, PowerTarget};
-use bessemer_domain::boot::BootMode;
+use bessemer_domain::bmc::{Management, PowerState, PowerTarget};
 use bessemer_domain::deployment::rules::system::System;
 use bessemer_domain::disk::{RaidArray, RaidVolume};
 use bessemer_domain::model::Topic;
@@ -54,10 +53,10 @@ fn spec_to_proto(spec: &NodeSpec, automatic_lessee: bool) -> v1::NodeSpec {
         conductor_group: spec.conductor_group.clone(),
         deploy_interface: spec
             .deploy_interface
-            .map_or_else(String::new, |chosen| chosen.as_str().to_owned()),
+            .map_or_else(String::new, |chosen| chosen.into_str().to_owned()),
         boot_interface: spec
             .boot_interface
-            .map_or_else(String::new, |chosen| chosen.as_str().to_owned()),
+            .map_or_else(String::new, |chosen| chosen.into_str().to_owned()),
         automated_clean: spec.automated_clean,
         erase_devices: Some(spec.erase_devices),
         description: spec.description.clone(),
@@ -66,7 +65,7 @@ fn spec_to_proto(spec: &NodeSpec, automatic_lessee: bool) -> v1::NodeSpec {
         lessee: spec.lessee.clone(),
         automatic_lessee,
         shard: spec.shard.clone(),
-        boot_device: spec.boot_device.map_or("", BootOnce::as_str).to_owned(),
+        boot_device: spec.boot_device.map_or("", |it| it.into_str()).to_owned(),
         chassis_id: spec.chassis.map(|chassis| chassis.to_string()).unwrap_or_default(),
         parent_node: spec.parent_node.map(|parent| parent.to_string()).unwrap_or_default(),
         target_raid_config: spec
@@ -95,7 +94,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
     let survey = state.survey(node.id).map(|it| it.disks.clone()).unwrap_or_default();
     let running = state.operations().running_on(node.id);
     let volumes = node.machine.volumes.iter().map(volume_to_proto);
-    let architecture = node.architecture().map_or("", |it| it.as_str());
+    let architecture = node.architecture().map_or("", |it| it.into_str());
     v1::NodeStatus {
         provision_state: node.provision.state.to_string(),
         provision_state_since: Some(time::to_proto(node.provision.since)),
@@ -129,13 +128,13 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         inventory: node.inventory.as_deref().map(inventory::to_proto),
         progress: None,
         conductor: state.owner(node).map(ToString::to_string).unwrap_or_default(),
-        deploy_interface: node.spec.deploy_interface().as_str().to_owned(),
-        boot_interface: node.spec.boot_interface().as_str().to_owned(),
+        deploy_interface: node.spec.deploy_interface().into_str().to_owned(),
+        boot_interface: node.spec.boot_interface().into_str().to_owned(),
         allocation_id: node.allocation.map(|it| it.to_string()).unwrap_or_default(),
-        fault: node.fault.map_or_else(String::new, |fault| fault.as_str().to_owned()),
+        fault: node.fault.map_or_else(String::new, |fault| fault.into_str().to_owned()),
         raid: node.raid.iter().map(raid_to_proto).chain(volumes).collect(),
         management: Some(management_to_proto(&node.management)),
-        boot_mode: node.machine.boot_mode.map_or("", BootMode::as_str).to_owned(),
+        boot_mode: node.machine.boot_mode.map_or("", |it| it.into_str()).to_owned(),
         secure_boot: node.machine.secure_boot,
         system_uuid: identity.uuid.unwrap_or_default(),
         serial_numbers: identity.serials,
@@ -160,13 +159,13 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .and_then(|it| it.manifest_digest.clone())
             .unwrap_or_default(),
         has_unsealed_secrets: false,
-        health: node.health().map_or("", |health| health.as_str()).to_owned(),
+        health: node.health().map_or("", |health| health.into_str()).to_owned(),
         alerts: fitness::alerts_to_proto(node),
         fitness_checked_at: state.fitness_checked_at(node.id).map(time::to_proto),
-        availability: state.availability(node).as_str().to_owned(),
+        availability: state.availability(node).into_str().to_owned(),
         withdrawn: state.is_withdrawn(node.id),
         rollout: fitness::turn_to_proto(state, node),
-        drift: state.drift(node).map_or("", |drift| drift.as_str()).to_owned(),
+        drift: state.drift(node).map_or("", |drift| drift.into_str()).to_owned(),
         allocation_name: node.allocation.map(|id| state.allocation_label(id)).unwrap_or_default(),
         vendor: model.vendor,
         product: model.product,
@@ -218,7 +217,7 @@ fn warnings(state: &State, node: &Node) -> Vec<String> {
 
 fn management_to_proto(management: &Management) -> v1::ManagementStatus {
     v1::ManagementStatus {
-        indicator: management.indicator.map_or("", IndicatorState::as_str).to_owned(),
+        indicator: management.indicator.map_or("", |it| it.into_str()).to_owned(),
         virtual_media_url: management.virtual_media.clone().unwrap_or_default(),
         is_changing: !management.requests.is_empty(),
         last_error: management.failure.clone().unwrap_or_default(),
@@ -228,7 +227,7 @@ fn management_to_proto(management: &Management) -> v1::ManagementStatus {
 fn raid_to_proto(array: &RaidArray) -> v1::RaidArray {
     v1::RaidArray {
         device: array.device.clone(),
-        raid_level: array.raid_level.as_str().to_owned(),
+        raid_level: array.raid_level.into_str().to_owned(),
         size_bytes: array.size_bytes,
         disks: array.disks.clone(),
         controller: String::new(),

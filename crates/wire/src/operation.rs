@@ -14,7 +14,7 @@ pub const STATES: [&str; 5] = ["running", "succeeded", "failed", "aborted", "sup
 /// The value of `Operation.state`.
 #[must_use]
 pub fn state_of(operation: &Operation) -> &'static str {
-    operation.end.as_ref().map_or("running", |end| end.result.state.as_str())
+    operation.end.as_ref().map_or("running", |end| end.result.state.into_str())
 }
 
 const fn category_of(kind: &OperationKind) -> &'static str {

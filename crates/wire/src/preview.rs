@@ -18,7 +18,7 @@ pub fn to_proto(preview: Preview, node: v1::Node) -> v1::OrderPreview {
     for ((disk, fate), reason) in preview.disks.iter().zip(&preview.reasons) {
         let mut row = v1::DiskFate::default();
         row.disk = Some(inventory::disk_to_proto(disk));
-        fate.as_str().clone_into(&mut row.fate);
+        fate.into_str().clone_into(&mut row.fate);
         row.reason.clone_from(reason);
         message.disks.push(row);
     }

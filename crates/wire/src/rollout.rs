@@ -173,7 +173,7 @@ pub fn node_to_proto(state: &State, (id, stage, reason): (NodeId, Stage, &str)) 
     v1::RolloutNode {
         node_id: id.to_string(),
         name: name.map(ToString::to_string).unwrap_or_default(),
-        state: stage.as_str().to_owned(),
+        state: stage.into_str().to_owned(),
         reason: reason.to_owned(),
         awaits_reading: false,
     }
@@ -215,7 +215,7 @@ pub fn check_for_runbooks(request: &v1::CreateRolloutRequest) -> Result<(), Inva
     let given = request.spec.clone().unwrap_or_default();
     let conflicts = [
         ("spec.deployment", given.deployment.is_some()),
-        ("spec.verb", !["", Verb::Service.as_str()].contains(&given.verb.as_str())),
+        ("spec.verb", !["", Verb::Service.into_str()].contains(&given.verb.as_str())),
         ("reset", !request.reset.is_empty()),
     ];
     match conflicts.into_iter().find(|(_, is_given)| *is_given) {

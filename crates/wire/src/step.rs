@@ -162,7 +162,7 @@ fn name_from_proto(step: &v1::RequestedStep) -> Result<String, Invalid> {
 pub fn offered_to_proto(step: &OfferedStep) -> v1::OfferedStep {
     let args = step.args.iter().map(|(name, argument)| {
         let argument = v1::StepArgument {
-            r#type: argument.kind.as_str().to_owned(),
+            r#type: argument.kind.into_str().to_owned(),
             required: argument.required,
             description: argument.description.clone(),
         };
@@ -182,11 +182,8 @@ pub fn offered_to_proto(step: &OfferedStep) -> v1::OfferedStep {
 pub fn offered_from_proto(step: v1::OfferedStep) -> OfferedStep {
     let args = step.args.into_iter().filter_map(|(name, argument)| {
         let kind: ArgumentType = argument.r#type.parse().ok()?;
-        let argument = Argument {
-            kind: *kind,
-            required: argument.required,
-            description: argument.description,
-        };
+        let argument =
+            Argument { kind, required: argument.required, description: argument.description };
         Some((name, argument))
     });
     OfferedStep {

@@ -98,7 +98,7 @@ pub fn policy_to_proto(
     let shown = |it: &ShownDisk| {
         message!(v1::DiskFate {
             disk: Some(disk_to_proto(&it.disk)),
-            fate: it.fate.as_str().to_owned()
+            fate: it.fate.into_str().to_owned()
         })
     };
     let history = message!(v1::DiskHistory {

@@ -23,7 +23,7 @@ pub fn to_proto(template: &Template) -> v1::Template {
 #[must_use]
 pub fn spec_to_proto(spec: &TemplateSpec) -> v1::TemplateSpec {
     v1::TemplateSpec {
-        kind: spec.kind.as_str().to_owned(),
+        kind: spec.kind.into_str().to_owned(),
         name: spec.name.to_string(),
         description: spec.description.clone(),
         steps: spec.steps.iter().map(step::requested_to_proto).collect(),

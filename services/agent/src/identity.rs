@@ -1,7 +1,6 @@
 //! State that survives an agent restart: its authentication token and the highest accepted epoch.
 
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use bessemer_runtime::private_file;

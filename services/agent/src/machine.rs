@@ -184,8 +184,8 @@ impl Machine {
     pub(crate) fn boot_mode(&self) -> &'static str {
         match (self.is_simulated(), Path::new(EFI_VARIABLES).parent().is_some_and(Path::exists)) {
             (true, _) => "",
-            (false, true) => BootMode::Uefi.as_str(),
-            (false, false) => BootMode::Bios.as_str(),
+            (false, true) => BootMode::Uefi.into_str(),
+            (false, false) => BootMode::Bios.into_str(),
         }
     }
 
@@ -283,7 +283,7 @@ impl Machine {
         let Planned { survey, plan } = planned;
         let index = plan.root.expect("an approved plan has the root disk that it was asked for");
         let root = survey::found(&survey.disks[index]);
-        if self.boot_mode() == BootMode::Bios.as_str()
+        if self.boot_mode() == BootMode::Bios.into_str()
             && !raid::shared::disks_of(&root.path).is_empty()
         {
             let reason = "shares its disks with other arrays, so only UEFI can boot it; deploy in UEFI mode, or give the array disks of its own";

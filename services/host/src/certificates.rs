@@ -22,7 +22,7 @@ pub fn renew(dirs: &HostDirs, own: &Membership, which: Renew) -> Result<(), Erro
         let Request { identity, hosts, uri, validity } = request;
         let authority = Secrets::of(&files)?.authority()?;
         let issued = authority.issue_with(&identity, &hosts, uri.as_deref(), &validity)?;
-        issued.write(&dirs.etc(), role.as_str())?;
+        issued.write(&dirs.etc(), role.into_str())?;
         tracing::info!(%role, "certificate issued");
         Ok(())
     };

@@ -237,7 +237,7 @@ impl Request {
     /// The cache key shared by equivalent requests. `content` identifies the source's content.
     pub(crate) fn key(&self, content: &str) -> Key {
         let declared =
-            if self.is_verbatim { VERBATIM } else { self.declared.map_or("", DiskFormat::name) };
+            if self.is_verbatim { VERBATIM } else { self.declared.map_or("", |it| it.into_str()) };
         // Such a request must not find, or wait for, what a login has fetched.
         let scope = self.is_anonymous.then_some("anonymous");
         let parts = [&self.spec.source, content, declared].into_iter().chain(scope);

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use prost::Message;
 
 use crate::config::Config;
-use crate::durable;
 use crate::fetch::{Origins, S3Config};
 
 /// The last settings, because requests can arrive before the first directive after a start.

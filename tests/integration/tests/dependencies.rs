@@ -61,8 +61,13 @@ const ONLY: &[(&str, &str)] = &[
 ];
 
 /// Tests and benches may use anything.
-const EXEMPT: [&str; 5] =
-    ["bessemer-bench", "bessemer-chaos", "bessemer-integration", "bessemer-simulation", "bessemer-testkit"];
+const EXEMPT: [&str; 5] = [
+    "bessemer-bench",
+    "bessemer-chaos",
+    "bessemer-integration",
+    "bessemer-simulation",
+    "bessemer-testkit",
+];
 
 fn metadata(arguments: &[&str]) -> Value {
     let output = Command::new(env!("CARGO"))

@@ -62,7 +62,7 @@ fn selector(text: &str) -> Result<Selector, Box<dyn Error + Send + Sync>> {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "Ironic's nodes have no `{}`; select by a key such as `state`, `owner`, `lessee` or `extra.rack`",
-    field.as_str()
+    field.into_str()
 )]
 struct UnknownInIronic {
     field: Field,
@@ -87,7 +87,7 @@ const fn key_in_ironic(field: Field) -> Option<&'static str> {
         | Field::Health
         | Field::Maintenance
         | Field::Protected
-        | Field::Retired => Some(field.as_str()),
+        | Field::Retired => Some(field.into_str()),
         Field::Failed
         | Field::ObserveOnly
         | Field::Drift
@@ -122,7 +122,7 @@ fn values(node: &Value, field: Field) -> Vec<Cow<'_, str>> {
     let own_name =
         value.as_str().filter(|_| field == Field::Driver).and_then(HardwareType::named_in_ironic);
     let texts = listed.chain([value]).filter_map(Value::as_str);
-    texts.chain(own_name.map(|it| it.as_str())).map(Cow::from).collect()
+    texts.chain(own_name.map(|it| it.into_str())).map(Cow::from).collect()
 }
 
 #[cfg(test)]

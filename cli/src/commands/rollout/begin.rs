@@ -174,7 +174,7 @@ impl RolloutArguments {
         others.requirements.retain(|it| it.key != NodeKey::Field(Field::Drift));
         let groups: Vec<_> = report(&others).await?.into_iter().flat_map(|it| it.groups).collect();
         let count = |drift: Drift| -> usize {
-            groups.iter().filter(|it| it.drift == drift.as_str()).map(|it| it.nodes.len()).sum()
+            groups.iter().filter(|it| it.drift == drift.into_str()).map(|it| it.nodes.len()).sum()
         };
         let is_done = count(Drift::Equal) > 0 && count(Drift::Different) == 0;
         if is_done {

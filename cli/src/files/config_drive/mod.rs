@@ -288,7 +288,7 @@ mod tests {
             meta_data: vec!["hostname=b".parse().unwrap()],
             ssh_key: Vec::new(),
         };
-        let drive = drive.read().unwrap();
+        let drive = drive.read().unwrap().unwrap();
         assert_eq!(drive.user_data, b"#cloud-config\n");
         let meta_data = drive.meta_data.unwrap().fields;
         assert_eq!(meta_data["hostname"], to_proto(&"b".into()));
@@ -332,6 +332,6 @@ mod tests {
 
     #[test]
     fn returns_none_without_options() {
-        assert_eq!(ConfigDriveArguments::default().read(), None);
+        assert_eq!(ConfigDriveArguments::default().read().unwrap(), None);
     }
 }

@@ -95,7 +95,7 @@ fn driver(
             return other.to_owned();
         }
     };
-    known.as_str().to_owned()
+    known.into_str().to_owned()
 }
 
 /// Moves the BMC's keys into `info`, under this driver's names. Keys that it cannot use stay in

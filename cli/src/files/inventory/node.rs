@@ -65,8 +65,8 @@ pub(crate) fn message<M: Message + Name + Default>(
 /// The node's spec. What does not carry over is added to `lost`.
 pub(crate) fn spec(node: &Value, lost: &mut Vec<String>) -> Result<NodeSpec, RecordError> {
     let driver = node["driver"].as_str().unwrap_or_default();
-    let Some(driver) = HardwareType::named_in_ironic(driver).map(HardwareType::as_str) else {
-        let names: Vec<_> = HardwareType::VARIANTS.iter().map(|it| it.as_str()).collect();
+    let Some(driver) = HardwareType::named_in_ironic(driver).map(|it| it.into_str()) else {
+        let names: Vec<_> = HardwareType::VARIANTS.iter().map(|it| it.into_str()).collect();
         return Err(RecordError::Driver { driver: driver.to_string(), known: names.join(", ") });
     };
     let checked = |fields: &[&str]| {

@@ -41,7 +41,7 @@ impl Runbook {
         let Spec { steps, traits, description, owner, extra, public } = manifest.part("spec")?;
         let list = steps::read("spec.steps", steps).map_err(refused)?;
         let given = TemplateSpec {
-            kind: TemplateKind::Runbook.as_str().to_owned(),
+            kind: TemplateKind::Runbook.into_str().to_owned(),
             name: manifest.name.clone(),
             steps: list.steps,
             orders: list.orders,

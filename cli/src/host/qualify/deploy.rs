@@ -150,7 +150,7 @@ async fn build(
     let network = StaticNetwork::read(&run.inputs.network_data).map_err(failed(ERROR))?;
     let request = image::Request {
         ramdisk: architecture
-            .map(|it| top.join(it.as_str()))
+            .map(|it| top.join(it.into_str()))
             .filter(|it| it.is_dir())
             .unwrap_or(top),
         path: services.directory.join("test-system.raw"),

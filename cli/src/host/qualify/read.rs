@@ -183,7 +183,7 @@ async fn enroll(run: &Run<'_>, server: &Server, services: &Services) -> Checked<
     driver_info.insert("shutdown_seconds".to_owned(), 1.into());
     let boot_interface = if run.options.network_boot.is_some() { "ipxe" } else { "" };
     let spec = message!(v1::NodeSpec {
-        driver: HardwareType::Redfish.as_str().to_owned(),
+        driver: HardwareType::Redfish.into_str().to_owned(),
         driver_info: Some(to_struct(&driver_info)),
         network_data: Some(to_struct(&run.inputs.network_data)),
         boot_interface: boot_interface.to_owned(),

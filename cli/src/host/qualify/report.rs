@@ -24,13 +24,6 @@ pub(super) enum Level {
     Erase,
 }
 
-impl Level {
-    #[deprecated = "STRUM"]
-    pub(super) const fn name(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 macro_rules! checks {
     ($($variant:ident = $name:literal, $level:ident $(, needs $needed:ident)?;)+) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -201,7 +194,7 @@ impl Report {
         let Self { model, bmc_version, version, level, .. } = self;
         let boot = self.row(Check::AgentBoot).filter(|it| it.result == Outcome::Ok);
         let boot = boot.and_then(|it| it.seconds).map_or_else(|| "–".to_owned(), time);
-        let level = level.name();
+        let level = level.into_str();
         format!("| {model} | {bmc_version} | {version} | {level} | {boot} | {} |\n", self.summary())
     }
 
@@ -215,7 +208,7 @@ impl Report {
                 ("Machine", self.model.clone()),
                 ("Serial number", self.serial_number.clone()),
                 ("BMC", self.bmc_version.clone()),
-                ("Level", format!("{}, with Bessemer {}", self.level.name(), self.version)),
+                ("Level", format!("{}, with Bessemer {}", self.level.into_str(), self.version)),
                 ("Result", self.summary()),
             ]),
             self.check_table(),

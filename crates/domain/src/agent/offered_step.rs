@@ -78,11 +78,6 @@ pub enum ArgumentType {
 }
 
 impl ArgumentType {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     fn takes(self, value: &Value) -> bool {
         match self {
             Self::String => value.is_string(),
@@ -105,7 +100,7 @@ impl fmt::Display for OfferedStep {
         }
         let args = self.args.iter().map(|(name, argument)| {
             let optional = if argument.required { "" } else { ", optional" };
-            format!("{name}: {}{optional}", argument.kind.as_str())
+            format!("{name}: {}{optional}", argument.kind.into_str())
         });
         write!(f, " ({})", args.collect::<Vec<_>>().join("; "))
     }
@@ -152,7 +147,7 @@ fn wrong_argument(request: &RequestedStep, step: &OfferedStep) -> Option<String>
         match step.args.get(name) {
             None => return Some(format!("it takes no argument `{name}`")),
             Some(argument) if !argument.kind.takes(value) => {
-                let kind = argument.kind.as_str();
+                let kind = argument.kind.into_str();
                 let found = kind_of(value);
                 return Some(format!("argument `{name}` must be of type {kind}, and is {found}"));
             }

@@ -203,7 +203,7 @@ impl Placement {
         for (field, key) in [("same", &self.same), ("spread", &self.spread)] {
             if let Some(NodeKey::Field(several @ (Field::Trait | Field::Alert))) = key {
                 let reason = "has several values on a node; use a key such as `extra.rack`";
-                return Err(Invalid::new(field, several.as_str(), reason));
+                return Err(Invalid::new(field, several.into_str(), reason));
             }
         }
         match (&self.spread, self.max_per_value) {

@@ -99,11 +99,6 @@ pub enum AllocationOutcome {
 }
 
 impl AllocationOutcome {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(&self) -> &'static str {
-        self.into_str()
-    }
-
     /// The allocated node, if any.
     #[must_use]
     pub const fn node(&self) -> Option<NodeId> {

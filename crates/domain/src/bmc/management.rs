@@ -32,13 +32,6 @@ pub enum IndicatorState {
     Blinking,
 }
 
-impl IndicatorState {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl FromStr for IndicatorState {
     type Err = Invalid;
 
@@ -68,7 +61,7 @@ pub enum ManagementChange {
 impl fmt::Display for ManagementChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Indicator(state) => write!(f, "set the indicator {}", state.as_str()),
+            Self::Indicator(state) => write!(f, "set the indicator {}", state.into_str()),
             Self::VirtualMedia(Some(_)) => f.write_str("attach virtual media"),
             Self::VirtualMedia(None) => f.write_str("detach virtual media"),
             Self::BootMode(mode) => write!(f, "change boot mode to {mode}"),

@@ -114,13 +114,6 @@ pub enum BootOnce {
     Setup,
 }
 
-impl BootOnce {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl FromStr for BootOnce {
     type Err = Invalid;
 

@@ -49,11 +49,6 @@ impl NodeSpec {
 }
 
 impl BootInterface {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// Whether it boots from a virtual CD drive.
     #[must_use]
     pub const fn is_virtual_media(self) -> bool {
@@ -93,7 +88,7 @@ impl BootInterface {
             "is not supported by hardware type `{driver}`; available: {}",
             choice::names(supported)
         );
-        Err(Invalid::new("boot_interface", self.as_str(), reason))
+        Err(Invalid::new("boot_interface", self.into_str(), reason))
     }
 
     /// Whether the machine can boot a user's ISO. With `http`, the DHCP server names one program

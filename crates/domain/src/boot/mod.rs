@@ -45,13 +45,6 @@ pub enum BootMode {
     Uefi,
 }
 
-impl BootMode {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl FromStr for BootMode {
     type Err = Invalid;
 

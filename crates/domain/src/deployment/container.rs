@@ -45,13 +45,6 @@ pub enum RootFilesystem {
     Btrfs,
 }
 
-impl RootFilesystem {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl std::str::FromStr for RootFilesystem {
     type Err = Invalid;
 
@@ -124,7 +117,7 @@ impl ImageSpec {
         }
         let of_disks = [
             ("image.checksum", self.checksum.as_ref().map(|_| "")),
-            ("image.disk_format", self.disk_format.map(|format| format.as_str())),
+            ("image.disk_format", self.disk_format.map(|format| format.into_str())),
         ];
         match of_disks.into_iter().find_map(|(field, given)| Some((field, given?))) {
             None => Ok(()),

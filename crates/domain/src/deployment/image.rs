@@ -25,11 +25,6 @@ pub enum ImageDownloadSource {
 }
 
 impl ImageDownloadSource {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// The download source that applies to `image`: the agent can download only HTTP URLs, and
     /// Glance images from Swift.
     #[must_use]
@@ -94,11 +89,6 @@ impl DiskFormat {
             name => choice::named("", name).ok(),
         }
     }
-
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
 }
 
 /// Digest algorithms of image checksums.
@@ -118,11 +108,6 @@ pub enum HashAlgorithm {
 }
 
 impl HashAlgorithm {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// Length of a digest in hexadecimal digits.
     #[must_use]
     pub const fn hex_digits(self) -> usize {
@@ -182,13 +167,6 @@ pub enum ImageType {
     WholeDisk,
     /// A single file system.
     Partition,
-}
-
-impl ImageType {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
 }
 
 impl FromStr for ImageType {

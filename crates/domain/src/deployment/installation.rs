@@ -91,13 +91,6 @@ pub enum InstallerStatus {
     Error,
 }
 
-impl InstallerStatus {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 /// An installer's latest report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

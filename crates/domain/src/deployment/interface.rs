@@ -47,11 +47,6 @@ pub enum DeployInterface {
 }
 
 impl DeployInterface {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// Whether an agent runs on the machine during a deployment.
     #[must_use]
     pub const fn runs_agent(self) -> bool {

@@ -49,13 +49,6 @@ pub enum EphemeralFormat {
     Vfat,
 }
 
-impl EphemeralFormat {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl FromStr for EphemeralFormat {
     type Err = Invalid;
 
@@ -112,7 +105,7 @@ impl PartitionLayout {
                 Some(Ephemeral { size_gib, format: format.unwrap_or_default(), preserve })
             }
             (None, Some(format), _) => {
-                return Err(Invalid::new("ephemeral_format", format.as_str(), needs));
+                return Err(Invalid::new("ephemeral_format", format.into_str(), needs));
             }
             (None, None, true) => return Err(Invalid::new("preserve_ephemeral", "true", needs)),
             (None, None, false) => None,

@@ -69,11 +69,6 @@ impl Verdict {
             Policy::Source | Policy::Difference => Self::Keep,
         }
     }
-
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
 }
 
 impl Policy {

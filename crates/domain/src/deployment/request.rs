@@ -134,7 +134,7 @@ impl DeploymentSpec {
                 self.refuse_ramdisk()?;
                 self.refuse("partitions", self.partitions.as_ref().map(|_| ""))?;
                 if self.image_download_source != ImageDownloadSource::default() {
-                    let given = self.image_download_source.as_str();
+                    let given = self.image_download_source.into_str();
                     self.refuse("image_download_source", Some(given))?;
                 }
                 self.bootc.iter().try_for_each(BootcOptions::check)?;

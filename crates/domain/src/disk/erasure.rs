@@ -27,20 +27,13 @@ pub enum Level {
     Purge,
 }
 
-impl Level {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl FromStr for Level {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
         let level = [Self::Clear, Self::Purge]
             .into_iter()
-            .find(|it| it.as_str().eq_ignore_ascii_case(text));
+            .find(|it| it.into_str().eq_ignore_ascii_case(text));
         level.ok_or_else(|| Invalid::new("erase_minimum_level", text, "is neither clear nor purge"))
     }
 }
@@ -60,13 +53,6 @@ pub enum Outcome {
     Failed,
     /// The result could not be observed.
     Unknown,
-}
-
-impl Outcome {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
 }
 
 /// A medium, and its erasure. Unknown values are empty.

@@ -110,11 +110,6 @@ impl RaidLevel {
         name.parse().ok()
     }
 
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// The minimum number of disks.
     #[must_use]
     pub const fn disks_min(self) -> usize {

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use serde_json::Value;
-use strum::{IntoStaticStr, VariantArray};
+use strum::IntoStaticStr;
 
 use crate::firmware::values::{FirmwareItem, FirmwareValues, versions_in};
 use crate::firmware::{FirmwareStep, is_same_version};
@@ -37,11 +37,6 @@ const HIDDEN: &str = "******";
 impl Drift {
     /// In the order of tables.
     pub const ALL: [Self; 3] = [Self::Equal, Self::Different, Self::Unknown];
-
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
 }
 
 /// A value that is not known to be as the baseline names it.

@@ -95,11 +95,6 @@ pub enum Availability {
 }
 
 impl Severity {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     pub(crate) const fn of(health: MachineHealth) -> Option<Self> {
         match health {
             MachineHealth::Ok => None,
@@ -120,11 +115,6 @@ impl std::str::FromStr for Severity {
 impl Availability {
     /// In the order of tables.
     pub const ALL: [Self; 4] = [Self::Free, Self::Leased, Self::Unfit, Self::Other];
-
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
 }
 
 impl Node {
@@ -156,7 +146,7 @@ impl Node {
 
 /// The message of the BMC's alert. `cause` is what its log or its sensors say.
 pub(crate) fn bmc_message(health: MachineHealth, cause: Option<&str>) -> String {
-    let summary = format!("the BMC reports the health {}", health.as_str());
+    let summary = format!("the BMC reports the health {}", health.into_str());
     match cause {
         Some(cause) => format!("{summary}: {cause}"),
         None => summary,

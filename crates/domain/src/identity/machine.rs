@@ -116,13 +116,6 @@ pub enum MachineHealth {
     Critical,
 }
 
-impl MachineHealth {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 /// A processor architecture for which there are deploy ramdisks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case", const_into_str)]
@@ -142,11 +135,6 @@ impl Architecture {
             "aarch64" | "arm64" => Some(Self::Arm64),
             _ => None,
         }
-    }
-
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
     }
 }
 

@@ -48,13 +48,6 @@ pub enum ActionOperation {
     Fail,
 }
 
-impl ActionOperation {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl FromStr for ActionOperation {
     type Err = Invalid;
 
@@ -68,7 +61,7 @@ impl Action {
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let has_field = matches!(self.op, ActionOperation::Set | ActionOperation::Unset);
         if !has_field && !self.field.is_empty() {
-            let reason = format!("is not used by op `{}`", self.op.as_str());
+            let reason = format!("is not used by op `{}`", self.op.into_str());
             return Err(Invalid::new("field", &self.field, reason));
         }
         let has_value = self.op != ActionOperation::Unset;
@@ -110,7 +103,7 @@ impl Action {
                     .map_err(|invalid| Invalid { field: "value".to_owned(), ..invalid })?;
                 Ok(FieldChange::Trait(one, self.op == ActionOperation::AddTrait))
             }
-            ActionOperation::Fail => Err(Invalid::new("op", self.op.as_str(), "changes nothing")),
+            ActionOperation::Fail => Err(Invalid::new("op", self.op.into_str(), "changes nothing")),
         }
     }
 

@@ -101,11 +101,6 @@ pub enum Operator {
 }
 
 impl Operator {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     const fn takes_value(self) -> bool {
         !matches!(self, Self::IsNone | Self::IsEmpty | Self::IsTrue | Self::IsFalse)
     }
@@ -133,10 +128,10 @@ impl Condition {
         let refuse = |reason: String| Err(Invalid::new("value", &self.value.to_string(), reason));
         match (self.op, &self.value) {
             (op, Value::Null) if op.takes_value() => {
-                refuse(format!("is required with op `{}`", op.as_str()))
+                refuse(format!("is required with op `{}`", op.into_str()))
             }
             (op, value) if !op.takes_value() && !value.is_null() => {
-                refuse(format!("is not used by op `{}`", op.as_str()))
+                refuse(format!("is not used by op `{}`", op.into_str()))
             }
             (Operator::OneOf, value) if !value.is_array() => refuse("is not a list".to_owned()),
             (Operator::Contains | Operator::Matches, value) => match pattern(self.op, value) {
@@ -154,7 +149,7 @@ impl Condition {
         use Operator::{Eq, Ge, Gt, Le, Lt, Ne};
         if ![Eq, Ne, Lt, Le, Gt, Ge].contains(&self.op) {
             let reason = "cannot compare a count; use eq, ne, lt, le, gt or ge";
-            return Err(Invalid::new("op", self.op.as_str(), reason));
+            return Err(Invalid::new("op", self.op.into_str(), reason));
         }
         if !self.value.is_number() {
             return Err(Invalid::new("value", &self.value.to_string(), "is not a number"));

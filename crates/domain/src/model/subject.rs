@@ -44,11 +44,6 @@ pub enum Subject {
 }
 
 impl Subject {
-    #[deprecated = "STRUM"]
-    pub(crate) const fn kind(&self) -> &'static str {
-        self.into_str()
-    }
-
     /// The subject's UUID, if it has one.
     #[must_use]
     pub fn uuid(&self) -> Option<Uuid> {
@@ -70,7 +65,7 @@ impl Subject {
 
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.kind())?;
+        f.write_str(self.into_str())?;
         if let Self::Conductor(id) = self {
             return write!(f, "/{id}");
         }

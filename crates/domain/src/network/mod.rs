@@ -62,11 +62,6 @@ impl Network {
     pub const SERVICES: [Self; 5] =
         [Self::Inspection, Self::Cleaning, Self::Provisioning, Self::Rescuing, Self::Servicing];
 
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// Whether it reaches the conductors.
     #[must_use]
     pub const fn is_service(self) -> bool {
@@ -82,7 +77,7 @@ impl Network {
 #[must_use]
 pub fn is_network_key(key: &str) -> bool {
     key.strip_suffix("_network")
-        .is_some_and(|name| Network::all().any(|it| it != Network::Tenant && it.as_str() == name))
+        .is_some_and(|name| Network::all().any(|it| it != Network::Tenant && it.into_str() == name))
 }
 
 /// A network interface other than `noop`.

@@ -54,13 +54,6 @@ pub enum Mode {
     Hybrid,
 }
 
-impl Mode {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 /// The setting of a switch port. It serializes as Ironic's `extra.switchport`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -173,7 +166,7 @@ impl FromStr for Switchport {
 
 impl fmt::Display for Switchport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/native_vlan={}", self.mode.as_str(), self.native_vlan)?;
+        write!(f, "{}/native_vlan={}", self.mode.into_str(), self.native_vlan)?;
         if self.allowed_vlans.is_empty() {
             return Ok(());
         }

@@ -28,21 +28,16 @@ impl HardwareType {
         name.parse().ok()
     }
 
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// The name in Ironic's API.
     #[must_use]
     pub const fn ironic_name(self) -> &'static str {
-        if matches!(self, Self::Fake) { "fake-hardware" } else { self.as_str() }
+        if matches!(self, Self::Fake) { "fake-hardware" } else { self.into_str() }
     }
 
     /// The type with this name in Ironic's API or in ours.
     #[must_use]
     pub fn named_in_ironic(name: &str) -> Option<Self> {
-        Self::VARIANTS.iter().copied().find(|it| it.ironic_name() == name || it.as_str() == name)
+        Self::VARIANTS.iter().copied().find(|it| it.ironic_name() == name || it.into_str() == name)
     }
 
     /// The prefix of the BMC's keys in `driver_info`; `None` if there is no BMC.

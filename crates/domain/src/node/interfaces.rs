@@ -84,7 +84,7 @@ pub fn implementations<'a>(
         .iter()
         .filter(move |(its_kind, _, drivers)| {
             *its_kind == kind
-                && (drivers.is_empty() || drivers.iter().any(|it| it.as_str() == driver))
+                && (drivers.is_empty() || drivers.iter().any(|it| it.into_str() == driver))
         })
         .map(|(_, name, _)| *name)
 }
@@ -106,7 +106,7 @@ impl NodeSpec {
             .interfaces
             .get("boot")
             .filter(|name| BOOT_ALIASES.contains(&(name.as_str(), boot)));
-        alias.map_or_else(|| boot.as_str(), String::as_str)
+        alias.map_or_else(|| boot.into_str(), String::as_str)
     }
 
     /// Refuses the use of an interface that was set to `no-KIND`.
@@ -132,7 +132,7 @@ impl NodeSpec {
         };
         if self.deploy_interface == Some(DeployInterface::Fake) && !self.is_fake() {
             let others =
-                DeployInterface::VARIANTS.iter().map(|it| it.as_str()).filter(|it| *it != "fake");
+                DeployInterface::VARIANTS.iter().map(|it| it.into_str()).filter(|it| *it != "fake");
             return refuse("deploy", "fake", &others.collect::<Vec<_>>());
         }
         for (kind, name) in &*self.interfaces {

@@ -22,7 +22,7 @@ mod traits;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use strum::{IntoStaticStr, VariantArray};
+use strum::IntoStaticStr;
 
 use crate::bmc::{Management, Power};
 use crate::boot::{drive_network_problem, static_network};
@@ -124,13 +124,6 @@ pub enum Fault {
     #[serde(rename = "service failure")]
     #[strum(serialize = "service failure")]
     Service,
-}
-
-impl Fault {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
 }
 
 /// A node's current and target provision state.

@@ -123,13 +123,6 @@ pub enum ProvisionState {
     ServiceFailed,
 }
 
-impl ProvisionState {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl FromStr for ProvisionState {
     type Err = Invalid;
 
@@ -186,13 +179,6 @@ pub enum Verb {
     Unhold,
 }
 
-impl Verb {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl FromStr for Verb {
     type Err = Invalid;
 
@@ -234,7 +220,7 @@ pub enum Trigger {
 impl fmt::Display for Trigger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Verb(verb) => verb.as_str(),
+            Self::Verb(verb) => verb.into_str(),
             Self::Done => "done",
             Self::Fail => "fail",
             Self::Wait => "wait",
@@ -543,7 +529,7 @@ mod tests {
     #[test]
     fn parse_round_trips_state_names() {
         for state in ProvisionState::VARIANTS {
-            assert_eq!(state.as_str().parse(), Ok(*state));
+            assert_eq!(state.into_str().parse(), Ok(*state));
         }
         let error = "deployed".parse::<ProvisionState>().unwrap_err();
         assert!(error.to_string().starts_with("provision_state `deployed` is not one of: enroll,"));

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use crate::boot::KernelArguments;
 use crate::deployment::{
-    BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, DiskFormat, HashAlgorithm,
-    ImageChecksum, ImageDownloadSource, ImageInput, ImageSpec, ImageType, InstallSource,
-    Installation, InstallationInput, KernelAndRamdisk, KsTemplate, PartitionInput, PartitionLayout,
+    BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, HashAlgorithm, ImageChecksum,
+    ImageDownloadSource, ImageInput, ImageSpec, ImageType, InstallSource, Installation,
+    InstallationInput, KernelAndRamdisk, KsTemplate, PartitionInput, PartitionLayout,
 };
 use crate::model::Invalid;
 use crate::plan::RequestedStep;
@@ -191,7 +191,7 @@ impl From<&DeploymentSpec> for DeploymentInput {
                 let has_layout = spec.partitions.is_some();
                 let image_type =
                     if has_layout { ImageType::Partition } else { ImageType::WholeDisk };
-                let image_type = image_type.as_str().to_owned();
+                let image_type = image_type.into_str().to_owned();
                 Some(Source::Image { image: ImageInput { image_type, ..image.into() }, kernel })
             }
             (None, Some(installation), _) => {
@@ -223,7 +223,7 @@ impl From<&DeploymentSpec> for DeploymentInput {
 impl From<&ImageSpec> for ImageInput {
     fn from(image: &ImageSpec) -> Self {
         let source = image.source.clone();
-        let disk_format = image.disk_format.map_or("", DiskFormat::as_str).to_owned();
+        let disk_format = image.disk_format.map_or("", |it| it.into_str()).to_owned();
         let plain = Self { source, disk_format, ..Self::default() };
         match image.checksum.clone() {
             Some(ImageChecksum::Digest { algorithm, value }) => {

@@ -249,8 +249,8 @@ fn fill<T: Default + PartialEq>(field: &mut T, old: T) {
 
 fn fill_partitions(request: &mut DeploymentInput, old: PartitionInput) {
     let Some(image) = request.image_mut() else { return };
-    fill(&mut image.image_type, ImageType::Partition.as_str().to_owned());
-    if image.image_type == ImageType::Partition.as_str() {
+    fill(&mut image.image_type, ImageType::Partition.into_str().to_owned());
+    if image.image_type == ImageType::Partition.into_str() {
         let new = request.partitions.get_or_insert_default();
         fill(&mut new.root_gb, old.root_gb);
         fill(&mut new.swap_mb, old.swap_mb);

@@ -42,13 +42,6 @@ pub enum TemplateKind {
     Runbook,
 }
 
-impl TemplateKind {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl FromStr for TemplateKind {
     type Err = Invalid;
 

@@ -161,13 +161,6 @@ pub enum RolloutVerb {
     Abort,
 }
 
-impl RolloutVerb {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 /// The progress of one machine in a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
 #[strum(serialize_all = "snake_case", const_into_str)]
@@ -184,13 +177,6 @@ pub enum Stage {
     Failed,
     /// The machine was requested but is skipped.
     Skipped,
-}
-
-impl Stage {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
 }
 
 impl Rollout {

@@ -91,11 +91,6 @@ pub enum Field {
 }
 
 impl Field {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     pub(super) const fn is_boolean(self) -> bool {
         matches!(
             self,
@@ -126,22 +121,22 @@ impl Field {
             Self::Chassis => value.parse().map(|it: ChassisId| it.to_string()),
             Self::Health => {
                 use MachineHealth::{Critical, Ok, Warning};
-                one_of(&[Ok, Warning, Critical].map(MachineHealth::as_str))
+                one_of(&[Ok, Warning, Critical].map(|it| it.into_str()))
             }
             Self::Fault => {
                 use Fault::{Clean, Power, RescueAbort, Service};
-                one_of(&[Power, Clean, RescueAbort, Service].map(Fault::as_str))
+                one_of(&[Power, Clean, RescueAbort, Service].map(|it| it.into_str()))
             }
-            Self::Availability => one_of(&Availability::ALL.map(Availability::as_str)),
+            Self::Availability => one_of(&Availability::ALL.map(|it| it.into_str())),
             Self::Gpus => match value.parse::<u32>() {
                 Ok(count) => Ok(count.to_string()),
                 Err(_) => Err(Invalid::new("", value, "must be a number, such as 8")),
             },
-            Self::Drift => one_of(&Drift::ALL.map(Drift::as_str)),
+            Self::Drift => one_of(&Drift::ALL.map(|it| it.into_str())),
             _ if self.is_boolean() => one_of(&["true", "false"]),
             _ => Ok(value.to_owned()),
         };
-        normalized.map_err(|invalid| Invalid { field: self.as_str().to_owned(), ..invalid })
+        normalized.map_err(|invalid| Invalid { field: self.into_str().to_owned(), ..invalid })
     }
 }
 
@@ -160,9 +155,9 @@ impl FromStr for NodeKey {
             }
             return Ok(Self::Extra(path.to_owned()));
         }
-        let found = Field::VARIANTS.iter().find(|it| it.as_str() == text);
+        let found = Field::VARIANTS.iter().find(|it| it.into_str() == text);
         found.map(|it| Self::Field(*it)).ok_or_else(|| {
-            let names: Vec<_> = Field::VARIANTS.iter().map(|it| it.as_str()).collect();
+            let names: Vec<_> = Field::VARIANTS.iter().map(|it| it.into_str()).collect();
             let reason = if text.parse::<Trait>().is_ok() {
                 format!("is a trait; write `trait={text}` or `trait!={text}`")
             } else {
@@ -176,7 +171,7 @@ impl FromStr for NodeKey {
 impl fmt::Display for NodeKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Field(field) => f.write_str(field.as_str()),
+            Self::Field(field) => f.write_str(field.into_str()),
             Self::Extra(path) => write!(f, "{EXTRA}{path}"),
         }
     }

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use crate::firmware::baseline::Drift;
 use crate::inspection::Inventory;
 use crate::machine::State;
 use crate::node::Node;
@@ -47,9 +46,9 @@ impl State {
                 let membership = self.place_in_group(node).and_then(|it| it.membership.as_ref());
                 return displayed(membership.map(|membership| &membership.group));
             }
-            Field::Availability => self.availability(node).as_str(),
+            Field::Availability => self.availability(node).into_str(),
             Field::Tenant => spec.tenant(),
-            Field::State => node.provision.state.as_str(),
+            Field::State => node.provision.state.into_str(),
             Field::Name => node.name.as_ref().map_or("", |it| it.as_str()),
             Field::Driver => &spec.driver,
             Field::ResourceClass => &spec.resource_class,
@@ -57,9 +56,9 @@ impl State {
             Field::Owner => &spec.owner,
             Field::Lessee => &spec.lessee,
             Field::Shard => &spec.shard,
-            Field::Fault => node.fault.map_or("", |it| it.as_str()),
-            Field::Health => node.health().map_or("", |it| it.as_str()),
-            Field::Drift => self.drift(node).map_or("", Drift::as_str),
+            Field::Fault => node.fault.map_or("", |it| it.into_str()),
+            Field::Health => node.health().map_or("", |it| it.into_str()),
+            Field::Drift => self.drift(node).map_or("", |it| it.into_str()),
             Field::Maintenance => flag(node.maintenance.is_some()),
             Field::Protected => flag(spec.protected.is_some()),
             Field::Retired => flag(spec.retired.is_some()),

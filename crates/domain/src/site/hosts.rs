@@ -182,17 +182,12 @@ impl Host {
 }
 
 impl Credential {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// The credential with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let of_settings = super::OF_SETTINGS.map(|(credential, _)| credential);
         let own = [Self::Authority, Self::Certificates, Self::SealingKey];
-        own.into_iter().chain(of_settings).find(|it| it.as_str() == name)
+        own.into_iter().chain(of_settings).find(|it| it.into_str() == name)
     }
 }
 

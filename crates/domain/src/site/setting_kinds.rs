@@ -153,7 +153,7 @@ pub(super) fn is_url(text: &str, schemes: &[&str]) -> bool {
 }
 
 fn deploy_interfaces() -> String {
-    Vec::from_iter(DeployInterface::VARIANTS.iter().map(|it| it.as_str())).join(", ")
+    Vec::from_iter(DeployInterface::VARIANTS.iter().map(|it| it.into_str())).join(", ")
 }
 
 fn is_bucket(url: &str) -> bool {

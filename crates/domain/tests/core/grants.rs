@@ -50,7 +50,7 @@ fn interface_that_runs_the_callers_code_needs_a_grant_where_tenants_are_separate
     for (spec, needs_grant) in
         [(anaconda(), true), (bootc(), true), (deployment(), false), (ramdisk(), false)]
     {
-        let name = spec.deploy_interface.as_str();
+        let name = spec.deploy_interface.into_str();
         let mut world = leased();
         let body = order(&world, Action::Deploy(spec.into()));
         check(&world, Some("red"), &body).unwrap();

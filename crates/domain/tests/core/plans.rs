@@ -353,7 +353,7 @@ fn unsupported_interface_error_lists_alternatives() {
     for (driver, default) in
         [("fake", "fake"), ("ipmi", "ipxe"), ("redfish", "redfish-virtual-media")]
     {
-        assert_eq!(BootInterface::default_of(driver).as_str(), default);
+        assert_eq!(BootInterface::default_of(driver).into_str(), default);
     }
     assert_eq!(BootInterface::Http.check_supported_by("redfish"), Ok(()));
     let invalid = BootInterface::Http.check_supported_by("ipmi").unwrap_err().to_string();

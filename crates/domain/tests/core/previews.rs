@@ -20,7 +20,7 @@ fn facts(world: &World) -> String {
     let effects: Vec<_> = preview
         .disks
         .iter()
-        .map(|(disk, effect)| (disk.serial.as_str(), effect.as_str()))
+        .map(|(disk, effect)| (disk.serial.as_str(), effect.into_str()))
         .collect();
     assert_eq!((effects, preview.boots), (vec![("ROOT", "written"), ("DATA", "kept")], 2));
     preview.facts

@@ -44,8 +44,12 @@ fn table() -> String {
     let mut table = String::new();
     for state in ProvisionState::VARIANTS {
         for trigger in &triggers {
-            let to = state.after(*trigger).map_or("-", ProvisionState::as_str);
-            table.push_str(&format!("{:14} | {:8} | {to}\n", state.as_str(), trigger.to_string()));
+            let to = state.after(*trigger).map_or("-", |it| it.into_str());
+            table.push_str(&format!(
+                "{:14} | {:8} | {to}\n",
+                state.into_str(),
+                trigger.to_string()
+            ));
         }
     }
     table
@@ -78,7 +82,7 @@ fn page() -> String {
 
 /// The state's identifier in the diagram.
 fn name(state: ProvisionState) -> String {
-    state.as_str().replace([' ', '-'], "_")
+    state.into_str().replace([' ', '-'], "_")
 }
 
 #[test]

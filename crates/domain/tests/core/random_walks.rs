@@ -133,7 +133,7 @@ fn check(world: &World) {
             matches!(planned.step, Step::Hold(_))
                 && matches!(planned.status, StepStatus::Running { .. })
         });
-        let is_hold_state = node.provision.state.as_str().ends_with("hold");
+        let is_hold_state = node.provision.state.into_str().ends_with("hold");
         assert_eq!(is_held, is_hold_state, "hold step and state must agree: {node:?}");
     } else {
         assert_eq!(node.provision.target, None);

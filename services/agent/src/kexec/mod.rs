@@ -46,7 +46,7 @@ pub(crate) fn load(
     let disk = OpenDisk::open(&machine.root_device(&task.root_device)?.path)?;
     // A plug-in may have written through a partition's device.
     disk.drop_cache()?;
-    let entry = default_entry(&disk, machine.boot_mode() != BootMode::Bios.as_str())?;
+    let entry = default_entry(&disk, machine.boot_mode() != BootMode::Bios.into_str())?;
     // A system that does not call after the jump would lose its power.
     if has_cloud_init(&(Arc::new(disk) as SharedImage)) != Some(true) {
         return Err(KexecError::NoCloudInit.into());

@@ -107,7 +107,7 @@ mod tests {
             file.write(&record).unwrap();
             assert_eq!(file.read().unwrap(), Some(record));
         }
-        assert_eq!(RecordFile::new(home.path(), "plan/5").read(), None);
+        assert_eq!(RecordFile::new(home.path(), "plan/5").read().unwrap(), None);
     }
 
     #[test]

@@ -152,7 +152,7 @@ impl ScrapedGauges {
             let [class, rack, tenant] = [0, 1, 2].map(|index| label(&redact::text(&values[index])));
             for (kind, count) in Availability::ALL.into_iter().zip(counts) {
                 let labels = [
-                    ("availability", kind.as_str().to_owned()),
+                    ("availability", kind.into_str().to_owned()),
                     ("resource_class", class.clone()),
                     ("rack", rack.clone()),
                     ("tenant", tenant.clone()),
@@ -182,13 +182,13 @@ impl ScrapedGauges {
             }
         }
         for (provision_state, count) in ProvisionState::VARIANTS.iter().zip(states) {
-            let labels = [("provision_state", provision_state.as_str())];
+            let labels = [("provision_state", provision_state.into_str())];
             self.nodes.get_or_create(&labels).set(count);
         }
         let drifts: Vec<_> = state.nodes().filter_map(|node| state.drift(node)).collect();
         for drift in Drift::ALL {
             let count = drifts.iter().map(|it| i64::from(*it == drift)).sum();
-            self.drift.get_or_create(&[("drift", drift.as_str())]).set(count);
+            self.drift.get_or_create(&[("drift", drift.into_str())]).set(count);
         }
         self.count_availability(state);
         self.maintenance.set(maintenance);

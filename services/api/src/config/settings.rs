@@ -80,7 +80,7 @@ impl Config {
     fn site_settings(&self) -> BTreeMap<&'static str, String> {
         let number = |value: Option<u32>| value.map(|it| it.to_string());
         let interfaces: Vec<_> =
-            self.enabled_deploy_interfaces.iter().map(|it| it.as_str()).collect();
+            self.enabled_deploy_interfaces.iter().map(|it| it.into_str()).collect();
         let values = [
             (settings::ERASE_DEVICES.name, Some(self.erase_devices.to_string())),
             (settings::ERASE_PRIORITY.name, number(self.deploy.erase_devices_priority)),
@@ -88,7 +88,7 @@ impl Config {
             (settings::DEPLOY_INTERFACES.name, Some(interfaces.join(","))),
             (
                 settings::DOWNLOAD_SOURCE.name,
-                Some(self.agent.image_download_source.as_str().to_owned()),
+                Some(self.agent.image_download_source.into_str().to_owned()),
             ),
             (settings::DISCOVERY_DRIVER.name, self.discovery_driver.clone()),
             (settings::EVENT_RETENTION.name, number(self.event_retention_days.map(u32::from))),

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::response::{Html as HtmlResponse, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_proto::v1;
 use futures::TryStreamExt;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::layout::{self, Page, Tab};
@@ -28,7 +28,7 @@ pub(super) struct Fields {
 }
 
 /// `GET /images/add`
-pub(super) async fn form(State(dashboard): Shared) -> Html<String> {
+pub(super) async fn form(State(dashboard): Shared) -> HtmlResponse<String> {
     page(&dashboard, &Fields::default(), &html! {})
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn add(
     }
 }
 
-fn page(dashboard: &Dashboard, fields: &Fields, notice: &Markup) -> Html<String> {
+fn page(dashboard: &Dashboard, fields: &Fields, notice: &Html) -> HtmlResponse<String> {
     let main = html! {
         (notice)
         section.panel.narrow {
@@ -78,7 +78,7 @@ fn page(dashboard: &Dashboard, fields: &Fields, notice: &Markup) -> Html<String>
             }
         }
     };
-    Html(
+    HtmlResponse(
         Page { tab: Tab::Images, title: "Add an image", live: None, scripts: &[] }
             .with(&dashboard.api, &main)
             .into_string(),

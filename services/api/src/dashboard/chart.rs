@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// In `viewBox` units; the chart is stretched to its container.
 const WIDTH: f64 = 1000.0;
@@ -21,7 +21,7 @@ pub(super) struct Line<'a> {
 }
 
 /// A stacked area chart.
-pub(super) fn stacked(title: &str, note: &str, lines: &[Line<'_>]) -> Markup {
+pub(super) fn stacked(title: &str, note: &str, lines: &[Line<'_>]) -> Html {
     let values: Vec<_> = lines.iter().map(|line| downsample(&line.values)).collect();
     let points = values.first().map_or(0, Vec::len);
     let sum_until =
@@ -45,7 +45,7 @@ pub(super) fn stacked(title: &str, note: &str, lines: &[Line<'_>]) -> Markup {
 }
 
 /// A row of cells, each filled by its share of 255.
-pub(super) fn strip(title: &str, shares: &[u8]) -> Markup {
+pub(super) fn strip(title: &str, shares: &[u8]) -> Html {
     html! {
         svg.strip viewBox={ "0 0 " (shares.len()) " 1" } preserveAspectRatio="none" role="img" aria-label=(title) {
             title { (title) }
@@ -59,7 +59,7 @@ pub(super) fn strip(title: &str, shares: &[u8]) -> Markup {
 }
 
 /// A line chart.
-pub(super) fn lines(title: &str, note: &str, unit: &str, lines: &[Line<'_>]) -> Markup {
+pub(super) fn lines(title: &str, note: &str, unit: &str, lines: &[Line<'_>]) -> Html {
     let values: Vec<_> = lines.iter().map(|line| downsample(&line.values)).collect();
     let top = values.iter().flatten().copied().fold(1.0, f64::max);
     let paths: Vec<_> = values
@@ -83,7 +83,7 @@ pub(super) fn lines(title: &str, note: &str, unit: &str, lines: &[Line<'_>]) -> 
 }
 
 /// A bar for each value.
-pub(super) fn bars(title: &str, note: &str, line: &Line<'_>) -> Markup {
+pub(super) fn bars(title: &str, note: &str, line: &Line<'_>) -> Html {
     let values = downsample(&line.values);
     let top = values.iter().copied().fold(1.0, f64::max);
     let width = WIDTH / values.len().max(1) as f64;
@@ -103,7 +103,7 @@ pub(super) fn bars(title: &str, note: &str, line: &Line<'_>) -> Markup {
     )
 }
 
-fn figure(title: &str, note: &str, lines: &[Line<'_>], top: &str, drawing: &Markup) -> Markup {
+fn figure(title: &str, note: &str, lines: &[Line<'_>], top: &str, drawing: &Html) -> Html {
     html! {
         figure.panel.chart {
             figcaption {

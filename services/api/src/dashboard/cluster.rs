@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::response::{Html, Response};
+use axum::response::{Html as HtmlResponse, Response};
 use bessemer_ledger::{MemberStatus, Status};
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
 use futures::FutureExt;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::{self, Page, Section, Tab, code, facts, text};
 use super::{Dashboard, Shared, live as stream};
@@ -18,11 +18,11 @@ use crate::upstream::image_caches::CacheContents;
 const POLL_PERIOD: Duration = Duration::from_secs(2);
 
 /// `GET /cluster`
-pub(super) async fn page(State(dashboard): Shared) -> Html<String> {
+pub(super) async fn page(State(dashboard): Shared) -> HtmlResponse<String> {
     let sections = sections(&dashboard).await;
     let page =
         Page { tab: Tab::Cluster, title: "Cluster", live: Some("/cluster/live"), scripts: &[] };
-    Html(page.of(&dashboard.api, &sections).into_string())
+    HtmlResponse(page.of(&dashboard.api, &sections).into_string())
 }
 
 /// `GET /cluster/live`
@@ -59,7 +59,7 @@ async fn sections(dashboard: &Dashboard) -> Vec<Section> {
     ]
 }
 
-fn summary(status: &Status, revision: u64, hash: &str) -> Markup {
+fn summary(status: &Status, revision: u64, hash: &str) -> Html {
     let index = |index: Option<u64>| text(&layout::grouped(index.unwrap_or_default()));
     html! {
         section.panel.summary {
@@ -79,7 +79,7 @@ fn summary(status: &Status, revision: u64, hash: &str) -> Markup {
     }
 }
 
-fn members(members: &[MemberStatus]) -> Markup {
+fn members(members: &[MemberStatus]) -> Html {
     let number = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), layout::grouped);
     html! {
         section.panel {
@@ -99,7 +99,7 @@ fn members(members: &[MemberStatus]) -> Markup {
     }
 }
 
-fn conductors(conductors: &[v1::Conductor]) -> Markup {
+fn conductors(conductors: &[v1::Conductor]) -> Html {
     let total: u64 = conductors.iter().map(|conductor| conductor.node_count).sum();
     html! {
         section.panel {
@@ -126,7 +126,7 @@ fn conductors(conductors: &[v1::Conductor]) -> Markup {
     }
 }
 
-fn unpublished(conductor: &v1::Conductor) -> Markup {
+fn unpublished(conductor: &v1::Conductor) -> Html {
     let Some(condition) = &conductor.condition else { return html! { span.note { "unknown" } } };
     html! {
         (layout::grouped(condition.unpublished_subjects))
@@ -134,7 +134,7 @@ fn unpublished(conductor: &v1::Conductor) -> Markup {
     }
 }
 
-fn standing(conductor: &v1::Conductor) -> Markup {
+fn standing(conductor: &v1::Conductor) -> Html {
     match (conductor.online, conductor.draining) {
         (true, false) => html! { span.chip.active { "online" } },
         (true, true) => html! { span.chip.busy { "draining" } },
@@ -142,7 +142,7 @@ fn standing(conductor: &v1::Conductor) -> Markup {
     }
 }
 
-fn caches(caches: &[CacheContents]) -> Markup {
+fn caches(caches: &[CacheContents]) -> Html {
     html! {
         section.panel {
             h2 { "Image caches" }
@@ -166,7 +166,7 @@ fn caches(caches: &[CacheContents]) -> Markup {
     }
 }
 
-fn versions(versions: &v1::Versions) -> Markup {
+fn versions(versions: &v1::Versions) -> Html {
     html! {
         section.panel {
             h2 { "Versions" }

@@ -2,10 +2,10 @@
 
 use axum::Extension;
 use axum::extract::State;
-use axum::response::Html;
+use axum::response::Html as HtmlResponse;
 use bessemer_access::Who;
 use bessemer_proto::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Shared;
 use super::layout::{Page, Tab, chip, with_code};
@@ -17,7 +17,7 @@ use crate::handlers::caller::Requester;
 pub(super) async fn page(
     State(dashboard): Shared,
     Extension(who): Extension<Who>,
-) -> Result<Html<String>, Problem> {
+) -> Result<HtmlResponse<String>, Problem> {
     let request = v1::GetDiagnosisRequest::default();
     let findings =
         Box::pin(dashboard.api.get_diagnosis(&Requester::new(who), request)).await?.findings;
@@ -41,10 +41,10 @@ pub(super) async fn page(
         } } }
     };
     let page = Page { tab: Tab::Doctor, title: "Doctor", live: None, scripts: &[] };
-    Ok(Html(page.with(&dashboard.api, &main).into_string()))
+    Ok(HtmlResponse(page.with(&dashboard.api, &main).into_string()))
 }
 
-fn row(finding: &v1::Finding, phase: Phase) -> Markup {
+fn row(finding: &v1::Finding, phase: Phase) -> Html {
     html! {
         tr {
             td { (chip(phase, &finding.severity)) }

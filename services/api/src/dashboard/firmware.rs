@@ -3,10 +3,10 @@
 use std::time::SystemTime;
 
 use axum::extract::{Query, State};
-use axum::response::Html;
+use axum::response::Html as HtmlResponse;
 use bessemer_proto::{message, v1};
 use bessemer_wire::firmware::{ages_in_words, differences_in_words};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::Shared;
@@ -33,7 +33,7 @@ pub(super) struct Search {
 pub(super) async fn page(
     State(dashboard): Shared,
     Query(search): Query<Search>,
-) -> Result<Html<String>, Problem> {
+) -> Result<HtmlResponse<String>, Problem> {
     let request = message!(v1::GetFleetFirmwareRequest {
         selector: search.select.clone(),
         runbook: search.runbook.trim().to_owned(),
@@ -62,10 +62,10 @@ pub(super) async fn page(
         }
     };
     let page = Page { tab: Tab::Firmware, title: "Firmware", live: None, scripts: &[] };
-    Ok(Html(page.with(&dashboard.api, &main).into_string()))
+    Ok(HtmlResponse(page.with(&dashboard.api, &main).into_string()))
 }
 
-fn model(model: &v1::ModelFirmware) -> Markup {
+fn model(model: &v1::ModelFirmware) -> Html {
     let name = if model.model.is_empty() { "Unknown model" } else { &model.model };
     html! {
         section.panel {
@@ -96,7 +96,7 @@ fn model(model: &v1::ModelFirmware) -> Markup {
     }
 }
 
-fn group(model: &v1::ModelFirmware, group: &v1::DriftGroup) -> Markup {
+fn group(model: &v1::ModelFirmware, group: &v1::DriftGroup) -> Html {
     let phase = match group.drift.as_str() {
         "equal" => Phase::Active,
         "different" => Phase::Failed,

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::response::{Html, Response};
+use axum::response::{Html as HtmlResponse, Response};
 use bessemer_domain::State as ClusterState;
 use bessemer_domain::plan::Step;
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
 use futures::FutureExt;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::time::Instant;
 
 use super::layout::{self, Page, Section, Tab, ago};
@@ -38,14 +38,14 @@ struct Preparing {
 pub(super) async fn page(
     State(dashboard): Shared,
     axum::Extension(who): axum::Extension<bessemer_access::Who>,
-) -> Html<String> {
+) -> HtmlResponse<String> {
     let sections = sections(&dashboard).await;
     let page = Page { tab: Tab::Images, title: "Images", live: Some("/images/live"), scripts: &[] };
     let main = html! {
         @for section in &sections { (layout::placed(section)) }
         @if super::node::may_act(&who) { div.actions { a.button href="/images/add" { "Add an image…" } } }
     };
-    Html(page.with(&dashboard.api, &main).into_string())
+    HtmlResponse(page.with(&dashboard.api, &main).into_string())
 }
 
 /// `GET /images/live`
@@ -105,7 +105,7 @@ fn lines(held: &[CacheContents]) -> Vec<Line<'_>> {
     lines
 }
 
-fn table(lines: &[Line<'_>], caches: usize) -> Markup {
+fn table(lines: &[Line<'_>], caches: usize) -> Html {
     html! {
         section.panel {
             @if lines.is_empty() { p.note { "No images are prepared. Deploy one, or run: bessemer image prepare IMAGE" } } @else {
@@ -121,7 +121,7 @@ fn table(lines: &[Line<'_>], caches: usize) -> Markup {
     }
 }
 
-fn line(line: &Line<'_>, caches: usize) -> Markup {
+fn line(line: &Line<'_>, caches: usize) -> Html {
     let image = line.image;
     let resolved = image.resolved.clone().unwrap_or_default();
     let source = image.spec.as_ref().map(|spec| spec.source.as_str()).unwrap_or_default();
@@ -174,7 +174,7 @@ fn in_preparation<'a>(
     all
 }
 
-fn preparing(preparing: &BTreeMap<&str, Preparing>) -> Markup {
+fn preparing(preparing: &BTreeMap<&str, Preparing>) -> Html {
     if preparing.is_empty() {
         return html! {};
     }

@@ -3,7 +3,7 @@
 use bessemer_domain::Timestamp;
 use bessemer_domain::node::ProvisionState;
 use bessemer_wire::{quantity, time};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use prost_types::Timestamp as ProtoTimestamp;
 
 use super::assets;
@@ -42,11 +42,11 @@ const TABS: [(Tab, &str, &str); 8] = [
 pub(super) struct Section {
     /// Identifies the section within the page.
     pub(super) id: &'static str,
-    pub(super) body: Markup,
+    pub(super) body: Html,
 }
 
 impl Section {
-    pub(super) const fn new(id: &'static str, body: Markup) -> Self {
+    pub(super) const fn new(id: &'static str, body: Html) -> Self {
         Self { id, body }
     }
 }
@@ -63,12 +63,12 @@ pub(super) struct Page<'a> {
 
 impl Page<'_> {
     /// Renders the sections below the member's status.
-    pub(super) fn of(&self, api: &Api, sections: &[Section]) -> Markup {
+    pub(super) fn of(&self, api: &Api, sections: &[Section]) -> Html {
         let main = html! { @for section in sections { (placed(section)) } };
         self.with(api, &main)
     }
 
-    pub(super) fn with(&self, api: &Api, main: &Markup) -> Markup {
+    pub(super) fn with(&self, api: &Api, main: &Html) -> Html {
         document(
             self.title,
             self.scripts,
@@ -92,11 +92,11 @@ impl Page<'_> {
 }
 
 /// A page without navigation, which needs no member state.
-pub(super) fn bare(title: &str, main: &Markup) -> Markup {
+pub(super) fn bare(title: &str, main: &Html) -> Html {
     document(title, &[], None, &html! { main #main { (main) } })
 }
 
-fn document(title: &str, scripts: &[&str], live: Option<&str>, body: &Markup) -> Markup {
+fn document(title: &str, scripts: &[&str], live: Option<&str>, body: &Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -120,7 +120,7 @@ fn document(title: &str, scripts: &[&str], live: Option<&str>, body: &Markup) ->
     }
 }
 
-pub(super) fn placed(section: &Section) -> Markup {
+pub(super) fn placed(section: &Section) -> Html {
     html! { div.section data-section=(section.id) { (section.body) } }
 }
 
@@ -169,38 +169,38 @@ pub(super) fn grouped(number: u64) -> String {
 }
 
 /// A provision state, with colour and mark.
-pub(super) fn state_chip(state: &str) -> Markup {
+pub(super) fn state_chip(state: &str) -> Html {
     let phase = state.parse::<ProvisionState>().map_or(Phase::Idle, Phase::of);
     chip(phase, state)
 }
 
-pub(super) fn chip(phase: Phase, state: &str) -> Markup {
-    html! { span class={ "chip " (phase.name()) } { span.mark aria-hidden="true" { (phase.mark()) } (state) } }
+pub(super) fn chip(phase: Phase, state: &str) -> Html {
+    html! { span class={ "chip " (phase.into_str()) } { span.mark aria-hidden="true" { (phase.mark()) } (state) } }
 }
 
 /// A past time, relative to now. The script keeps it current.
-pub(super) fn ago(at: Option<&ProtoTimestamp>) -> Markup {
+pub(super) fn ago(at: Option<&ProtoTimestamp>) -> Html {
     relative(at, "ago")
 }
 
 /// A future time, relative to now.
-pub(super) fn until(at: Option<&ProtoTimestamp>) -> Markup {
+pub(super) fn until(at: Option<&ProtoTimestamp>) -> Html {
     relative(at, "until")
 }
 
 /// The time elapsed since `at`.
-pub(super) fn lasting(at: Option<&ProtoTimestamp>) -> Markup {
+pub(super) fn lasting(at: Option<&ProtoTimestamp>) -> Html {
     relative(at, "for")
 }
 
-fn relative(at: Option<&ProtoTimestamp>, kind: &str) -> Markup {
+fn relative(at: Option<&ProtoTimestamp>, kind: &str) -> Html {
     let Some(at) = at else { return html! { span.note { "–" } } };
     let instant = quantity::instant(Some(at));
     html! { time datetime=(instant) title=(instant) data-relative=(kind) { (clock(&instant)) } }
 }
 
 /// An absolute time.
-pub(super) fn instant(at: Timestamp) -> Markup {
+pub(super) fn instant(at: Timestamp) -> Html {
     let instant = quantity::instant(Some(&time::to_proto(at)));
     html! { time datetime=(instant) { (clock(&instant)) } }
 }
@@ -211,18 +211,18 @@ fn clock(instant: &str) -> String {
 }
 
 /// A description list that omits terms without a value.
-pub(super) fn facts(facts: Vec<(&str, Markup)>) -> Markup {
+pub(super) fn facts(facts: Vec<(&str, Html)>) -> Html {
     html! {
         dl.facts {
             @for (term, value) in facts {
-                @if !value.0.is_empty() { div { dt { (term) } dd { (value) } } }
+                @if !value.clone().into_string().is_empty() { div { dt { (term) } dd { (value) } } }
             }
         }
     }
 }
 
 /// A text field of a form.
-pub(super) fn input(label: &str, name: &str, value: &str, note: &str) -> Markup {
+pub(super) fn input(label: &str, name: &str, value: &str, note: &str) -> Html {
     html! { label.field { (label) input name=(name) value=(value) autocomplete="off" spellcheck="false"; @if !note.is_empty() { span.note { (note) } } } }
 }
 
@@ -233,12 +233,12 @@ pub(super) fn short_id(id: impl ToString) -> String {
 }
 
 /// Text, or nothing.
-pub(super) fn text(text: &str) -> Markup {
+pub(super) fn text(text: &str) -> Html {
     html! { (text) }
 }
 
 /// Text to copy, or nothing.
-pub(super) fn code(text: &str) -> Markup {
+pub(super) fn code(text: &str) -> Html {
     if text.is_empty() {
         html! {}
     } else {
@@ -260,7 +260,7 @@ pub(super) fn natural_key(text: &str) -> Vec<(usize, Vec<u8>)> {
 }
 
 /// A message, with the parts in backticks as code.
-pub(super) fn with_code(message: &str) -> Markup {
+pub(super) fn with_code(message: &str) -> Html {
     let message = bessemer_wire::quantity::with_units(message);
     html! {
         @for (index, part) in message.split('`').enumerate() {

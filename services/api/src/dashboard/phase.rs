@@ -1,7 +1,7 @@
 //! Groups the provision states into a few phases for display.
 
 use bessemer_domain::node::{Node, ProvisionState};
-use strum::{IntoStaticStr, VariantArray};
+use strum::IntoStaticStr;
 
 /// A group of states. Each has a colour and, for colour-blind users, a symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr)]
@@ -67,13 +67,8 @@ impl Phase {
             Self::Idle => "enroll or manageable",
             Self::Ready => "available",
             Self::Busy => "in progress",
-            Self::Active | Self::Failed => self.name(),
+            Self::Active | Self::Failed => self.into_str(),
         }
-    }
-
-    #[deprecated = "STRUM"]
-    pub(super) const fn name(self) -> &'static str {
-        self.into_str()
     }
 
     /// A symbol that identifies the phase without colour.
@@ -90,6 +85,8 @@ impl Phase {
 
 #[cfg(test)]
 mod tests {
+    use strum::VariantArray;
+
     use super::*;
 
     #[test]

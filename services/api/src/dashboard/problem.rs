@@ -2,9 +2,9 @@
 
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
-use axum::response::{AppendHeaders, Html, IntoResponse, Response};
+use axum::response::{AppendHeaders, Html as HtmlResponse, IntoResponse, Response};
 use bessemer_domain::RequestError;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout;
 use super::remedies::in_dashboard;
@@ -36,7 +36,7 @@ impl Problem {
     }
 
     /// A banner for the page that sent the request.
-    pub(super) fn notice(&self) -> Markup {
+    pub(super) fn notice(&self) -> Html {
         html! {
             div.panel.problem role="alert" {
                 p { b { "Not done: " } (self.message) }
@@ -76,7 +76,7 @@ impl IntoResponse for Problem {
         };
         let retry_after =
             self.retry_after_seconds.map(|seconds| [(RETRY_AFTER, seconds.to_string())]);
-        let page = Html(layout::bare(&self.message, &body).into_string());
+        let page = HtmlResponse(layout::bare(&self.message, &body).into_string());
         (self.status, retry_after.map(AppendHeaders), page).into_response()
     }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::{Path, State};
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::response::{Html as HtmlResponse, IntoResponse, Redirect, Response};
 use bessemer_access::Who;
 use bessemer_domain::RequestError;
 use bessemer_proto::{message, v1};
 use bessemer_wire::rollout;
 use futures::FutureExt;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::{self, Page, Section, Tab, ago, facts, text};
 use super::node::may_act;
@@ -29,10 +29,10 @@ const SHOWN_MAX: usize = 300;
 const ACTIONS: [(&str, &str); 3] = [("pause", "Pause"), ("resume", "Resume"), ("abort", "Abort")];
 
 /// `GET /rollouts`
-pub(super) async fn page(State(dashboard): Shared) -> Html<String> {
+pub(super) async fn page(State(dashboard): Shared) -> HtmlResponse<String> {
     let page =
         Page { tab: Tab::Rollouts, title: "Rollouts", live: Some("/rollouts/live"), scripts: &[] };
-    Html(page.of(&dashboard.api, &[list(&dashboard)]).into_string())
+    HtmlResponse(page.of(&dashboard.api, &[list(&dashboard)]).into_string())
 }
 
 /// `GET /rollouts/live`
@@ -50,7 +50,7 @@ pub(super) async fn one(
     State(dashboard): Shared,
     Extension(who): Extension<Who>,
     Path(reference): Path<String>,
-) -> Result<Html<String>, Problem> {
+) -> Result<HtmlResponse<String>, Problem> {
     shown(&dashboard, &who, &reference, None)
 }
 
@@ -130,7 +130,7 @@ fn shown(
     who: &Who,
     reference: &str,
     problem: Option<&Problem>,
-) -> Result<Html<String>, Problem> {
+) -> Result<HtmlResponse<String>, Problem> {
     let rollout = known(dashboard, reference)?;
     let live = format!("/rollouts/{}/live", metadata(&rollout).id);
     let title = format!("Rollout {}", label(&rollout));
@@ -139,7 +139,7 @@ fn shown(
         @if let Some(problem) = problem { (problem.notice()) }
         @for section in sections(&rollout, may_act(who)) { (layout::placed(&section)) }
     };
-    Ok(Html(page.with(&dashboard.api, &main).into_string()))
+    Ok(HtmlResponse(page.with(&dashboard.api, &main).into_string()))
 }
 
 fn known(dashboard: &Dashboard, reference: &str) -> Result<v1::Rollout, Problem> {
@@ -172,7 +172,7 @@ fn what(rollout: &v1::Rollout) -> String {
     format!("{verb} {}", image.unwrap_or(deployment.deploy_interface))
 }
 
-fn chip(status: &v1::RolloutStatus) -> Markup {
+fn chip(status: &v1::RolloutStatus) -> Html {
     let state = status.state.as_str();
     if status.failed_count > 0 {
         return html! { span.chip.failed { (state) ", " (status.failed_count) " failed" } };
@@ -186,7 +186,7 @@ fn chip(status: &v1::RolloutStatus) -> Markup {
     html! { span class=(class) { (state) } }
 }
 
-fn progress(status: &v1::RolloutStatus) -> Markup {
+fn progress(status: &v1::RolloutStatus) -> Html {
     let ended = status.succeeded_count + status.failed_count;
     let total = ended + status.in_flight_count + status.pending_count;
     let done = status.succeeded_count;
@@ -216,7 +216,7 @@ fn list(dashboard: &Dashboard) -> Section {
     )
 }
 
-fn line(rollout: &v1::Rollout) -> Markup {
+fn line(rollout: &v1::Rollout) -> Html {
     let (metadata, status) = (metadata(rollout), status(rollout));
     let waits = status.waiting_on.as_ref().map(|waits| waits.what.as_str());
     html! {
@@ -242,7 +242,7 @@ fn sections(rollout: &v1::Rollout, may_act: bool) -> Vec<Section> {
     ]
 }
 
-fn head(rollout: &v1::Rollout, status: &v1::RolloutStatus, may_act: bool) -> Markup {
+fn head(rollout: &v1::Rollout, status: &v1::RolloutStatus, may_act: bool) -> Html {
     let id = metadata(rollout).id;
     let is_allowed = |action: &str| match status.state.as_str() {
         "running" => action != "resume",
@@ -270,7 +270,7 @@ fn head(rollout: &v1::Rollout, status: &v1::RolloutStatus, may_act: bool) -> Mar
     }
 }
 
-fn summary(rollout: &v1::Rollout, status: &v1::RolloutStatus) -> Markup {
+fn summary(rollout: &v1::Rollout, status: &v1::RolloutStatus) -> Html {
     let spec = rollout.spec.clone().unwrap_or_default();
     let percent = spec.max_failed_percent.unwrap_or_default();
     let check = spec.health_check.as_ref().map(rollout::health_check_in_words);
@@ -294,7 +294,7 @@ fn summary(rollout: &v1::Rollout, status: &v1::RolloutStatus) -> Markup {
     }
 }
 
-fn nodes(id: &str, status: &v1::RolloutStatus, may_act: bool) -> Markup {
+fn nodes(id: &str, status: &v1::RolloutStatus, may_act: bool) -> Html {
     // Failures first, because they need attention.
     let order = [
         "failed",
@@ -332,7 +332,7 @@ fn nodes(id: &str, status: &v1::RolloutStatus, may_act: bool) -> Markup {
     }
 }
 
-fn node_chip(state: &str) -> Markup {
+fn node_chip(state: &str) -> Html {
     let class = match state {
         "deploying" | "running" | "checking" | "waiting" => "chip busy",
         "failed" => "chip failed",

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bessemer_domain::node::ProvisionState;
 use bessemer_domain::{Event, EventRecord, Revision, State};
 use bessemer_wire::quantity;
-use maud::{Markup, html};
+use maud::{Html, html};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -113,13 +113,13 @@ impl Samples {
     }
 
     /// Nodes by phase, and deployments completed.
-    pub(super) fn fleet_charts(&self) -> Markup {
+    pub(super) fn fleet_charts(&self) -> Html {
         let phases: Vec<_> = Phase::ALL
             .iter()
             .enumerate()
             .map(|(place, phase)| Line {
                 name: phase.title(),
-                class: phase.name(),
+                class: phase.into_str(),
                 values: self.series(|sample| sample.nodes[place] as f64),
             })
             .collect();
@@ -138,7 +138,7 @@ impl Samples {
     }
 
     /// Commands and how long they took to be committed.
-    pub(super) fn ledger_charts(&self) -> Markup {
+    pub(super) fn ledger_charts(&self) -> Html {
         let milliseconds = |latency: Duration| latency.as_secs_f64() * 1000.0;
         let half = self.series(|sample| milliseconds(sample.commits.median));
         let slow = self.series(|sample| milliseconds(sample.commits.p99));

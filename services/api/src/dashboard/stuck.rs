@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::response::{Html, Response};
+use axum::response::{Html as HtmlResponse, Response};
 use bessemer_domain::node::Node;
 use bessemer_domain::plan::queries::WaitingOn;
 use bessemer_domain::plan::{self, Step};
 use bessemer_domain::{State as ClusterState, Timestamp};
 use bessemer_wire::time;
 use futures::FutureExt;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::{self, Page, Section, Tab};
 use super::{Dashboard, Shared, live as stream};
@@ -66,9 +66,9 @@ struct Waiting {
 }
 
 /// `GET /stuck`
-pub(super) async fn page(State(dashboard): Shared) -> Html<String> {
+pub(super) async fn page(State(dashboard): Shared) -> HtmlResponse<String> {
     let page = Page { tab: Tab::Stuck, title: "Waiting", live: Some("/stuck/live"), scripts: &[] };
-    Html(page.of(&dashboard.api, &[board(&dashboard)]).into_string())
+    HtmlResponse(page.of(&dashboard.api, &[board(&dashboard)]).into_string())
 }
 
 /// `GET /stuck/live`
@@ -100,7 +100,7 @@ fn board(dashboard: &Dashboard) -> Section {
     )
 }
 
-fn table(lines: &[Line]) -> Markup {
+fn table(lines: &[Line]) -> Html {
     html! {
         div.scroll tabindex="0" { table {
             thead { tr { th { "Node" } th { "State" } th { "Waits for" } th.right { "For" } th.right { "Given up" } th { "Time used" } th { "What to do" } th { "Conductor" } } }

@@ -15,13 +15,6 @@ pub(crate) enum CommandOutcome {
     Failed,
 }
 
-impl CommandOutcome {
-    #[deprecated = "STRUM"]
-    const fn name(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 #[derive(Debug, Clone)]
 pub(crate) struct CommandMetrics {
     pub(crate) commands: Family<[(&'static str, &'static str); 2], Counter>,
@@ -38,6 +31,6 @@ impl Default for CommandMetrics {
 
 impl CommandMetrics {
     pub(crate) fn note(&self, kind: &'static str, fate: CommandOutcome) {
-        self.commands.get_or_create(&[("kind", kind), ("outcome", fate.name())]).inc();
+        self.commands.get_or_create(&[("kind", kind), ("outcome", fate.into_str())]).inc();
     }
 }

@@ -71,7 +71,7 @@ impl Api {
         let (caller, request) = requester.identify("update_template", request)?;
         let spec = template::spec_from_proto(request.spec.as_ref())?;
         let update = |state: &State| {
-            let id = find(state, &request.template, spec.kind.as_str())?.id;
+            let id = find(state, &request.template, spec.kind.into_str())?.id;
             let expected_version = expected(request.version);
             Ok(Edit::Update { id, expected_version, spec: Box::new(spec) })
         };
@@ -140,7 +140,7 @@ pub(crate) fn steps_of_runbook(
     reference: &str,
 ) -> Result<Vec<RequestedStep>, RequestError> {
     let refuse = |reason: String| Err(Invalid::new("runbook", reference, reason).into());
-    let runbook = &find(state, reference, TemplateKind::Runbook.as_str())?.spec;
+    let runbook = &find(state, reference, TemplateKind::Runbook.into_str())?.spec;
     if project.is_some_and(|project| !runbook.is_usable_by(project)) {
         return Err(RequestError::not_found("template", reference));
     }

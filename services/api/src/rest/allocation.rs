@@ -37,7 +37,7 @@ const FIELDS: &[F] = &[
     F::new("uuid", SINCE, |it, _| FieldValue::Name(&it.id)).summary(),
     F::new("name", SINCE, |it, _| optional(it.spec.name.as_ref())).summary(),
     F::new("resource_class", SINCE, |it, _| text(&it.spec.resource_class)).summary(),
-    F::new("state", SINCE, |it, _| it.outcome.as_str().into()).summary(),
+    F::new("state", SINCE, |it, _| it.outcome.into_str().into()).summary(),
     F::new("node_uuid", SINCE, |it, _| match &it.outcome {
         AllocationOutcome::Active(node) => FieldValue::Name(node),
         AllocationOutcome::Error(_) => FieldValue::Nothing,
@@ -78,7 +78,7 @@ pub(super) async fn list(
         sees_allocation(asked.project(), &state, it)
             && class.as_ref().is_none_or(|class| it.spec.resource_class == *class)
             && owner.as_ref().is_none_or(|owner| it.spec.owner == *owner)
-            && wanted.as_ref().is_none_or(|wanted| it.outcome.as_str() == wanted)
+            && wanted.as_ref().is_none_or(|wanted| it.outcome.into_str() == wanted)
     };
     let context = Context { state: &state, asked: &asked };
     let after = listing.after().map(Into::into);

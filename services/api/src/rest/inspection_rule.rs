@@ -245,7 +245,7 @@ fn condition(given: &Value) -> Result<v1::InspectionCondition, Fault> {
 }
 
 fn condition_shown(condition: &Condition) -> Value {
-    let (op, not) = (condition.op.as_str(), if condition.negated { "!" } else { "" });
+    let (op, not) = (condition.op.into_str(), if condition.negated { "!" } else { "" });
     let path = format!("{{{}}}", path_out(&condition.field));
     let args = if is_comparison(op) {
         json!({ "values": [path, condition.value] })
@@ -286,7 +286,7 @@ fn action(given: &Value) -> Result<v1::InspectionAction, Fault> {
     }
     let value = renamed(&args[*argument], path_in)?;
     Ok(v1::InspectionAction {
-        op: operation.as_str().to_owned(),
+        op: operation.into_str().to_owned(),
         field: args["path"].as_str().unwrap_or_default().trim_matches('/').replace('/', "."),
         value: (!value.is_null()).then(|| wire_json::value_to_proto(&value)),
     })

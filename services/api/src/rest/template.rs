@@ -203,11 +203,11 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
     }
 
     fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Template, RequestError> {
-        let found = find(state, reference, Self::PURPOSE.as_str())?;
+        let found = find(state, reference, Self::PURPOSE.into_str())?;
         let is_meant = found.spec.kind == Self::PURPOSE;
         is_meant
             .then_some(found)
-            .ok_or_else(|| RequestError::not_found(Self::PURPOSE.as_str(), reference))
+            .ok_or_else(|| RequestError::not_found(Self::PURPOSE.into_str(), reference))
     }
 
     fn test(_query: &mut Query, _state: &State) -> Result<Test<Self>, Fault> {

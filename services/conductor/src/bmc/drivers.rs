@@ -90,7 +90,7 @@ impl HardwareTypes {
         let enabled = HardwareType::VARIANTS
             .iter()
             .filter(|it| **it != HardwareType::Fake || self.fake.is_some());
-        enabled.map(|it| it.as_str())
+        enabled.map(|it| it.into_str())
     }
 }
 

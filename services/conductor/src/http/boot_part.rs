@@ -18,11 +18,6 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    #[deprecated = "STRUM"]
-    pub(super) const fn name(self) -> &'static str {
-        self.into_str()
-    }
-
     /// The URL that the deployment gives for this file.
     pub(crate) fn source(self, spec: &DeploymentSpec) -> Option<&str> {
         match self {
@@ -62,7 +57,7 @@ impl Part {
     }
 
     pub(crate) fn agent_url(self, base: &str, node: NodeId, secrets: &UrlSecrets) -> String {
-        format!("{base}/v1/boot-media/{node}/{}/{}", secrets.agent_token(), self.name())
+        format!("{base}/v1/boot-media/{node}/{}/{}", secrets.agent_token(), self.into_str())
     }
 
     /// The URL from which a machine gets this file: its source, or a path below `base`, the URL of
@@ -77,7 +72,7 @@ impl Part {
         let token = secrets.token(deployment.id, Purpose::BootMedia);
         match self.source(&deployment.spec).filter(|source| !is_local(source)) {
             Some(source) => source.to_owned(),
-            None => format!("{base}/v1/boot-media/{node}/{token}/{}", self.name()),
+            None => format!("{base}/v1/boot-media/{node}/{token}/{}", self.into_str()),
         }
     }
 }

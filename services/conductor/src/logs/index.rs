@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
-use strum::{EnumString, IntoStaticStr, VariantArray};
+use strum::{EnumString, IntoStaticStr};
 
 use super::lines::{Line, Lines};
 
@@ -19,13 +19,6 @@ pub(super) enum Kind {
     Console,
     Power,
     Plan,
-}
-
-impl Kind {
-    #[deprecated = "STRUM"]
-    const fn name(self) -> &'static str {
-        self.into_str()
-    }
 }
 
 /// Identifies a log on this conductor.
@@ -50,7 +43,7 @@ impl Key {
     }
 
     pub(super) fn file_name(&self, has_failed: bool) -> String {
-        let kind = self.kind.name();
+        let kind = self.kind.into_str();
         let extension = if has_failed { "failed" } else { "log" };
         format!("{}_{}_{}_{kind}.{extension}", self.node, self.since, self.first)
     }

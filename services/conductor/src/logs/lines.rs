@@ -25,13 +25,6 @@ pub(crate) enum Source {
     Console,
 }
 
-impl Source {
-    #[deprecated = "STRUM"]
-    pub(super) const fn name(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Line {
     /// Grows with each line that the conductor receives, also across its restarts.
@@ -108,7 +101,7 @@ impl Lines {
 
 pub(super) fn encode(lines: &[Line]) -> String {
     let encoded = lines.iter().map(|Line { position, at_micros, source, text }| {
-        format!("{position}\t{at_micros}\t{}\t{text}\n", source.name())
+        format!("{position}\t{at_micros}\t{}\t{text}\n", source.into_str())
     });
     encoded.collect()
 }

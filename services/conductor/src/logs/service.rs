@@ -75,7 +75,7 @@ impl ConductorLogService for Logs {
             let line = |Line { at_micros, source, text, .. }| {
                 message!(LogLine {
                     at: Some(stamp(at_micros)),
-                    source: source.name().to_owned(),
+                    source: source.into_str().to_owned(),
                     text
                 })
             };

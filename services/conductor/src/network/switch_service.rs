@@ -91,7 +91,7 @@ impl Networks for SwitchService {
     async fn apply(&self, call: &Call<'_>, binding: &Binding) -> Result<(), NetworkError> {
         let Binding::Vlans { link, setting } = binding else { return Err(unsupported(binding)) };
         let mut params = params(call, link, setting);
-        params["mode"] = setting.mode.as_str().into();
+        params["mode"] = setting.mode.into_str().into();
         params["description"] = format!("Bessemer node {}", call.node.id).into();
         self.change(call, "update_port", link, params).await
     }

@@ -95,7 +95,7 @@ impl Manager {
         next.write(&self.dirs)?;
         *record = next;
         drop(record);
-        tracing::info!(credential = credential.as_str(), %rotation, "rotation applied");
+        tracing::info!(credential = credential.into_str(), %rotation, "rotation applied");
         tokio::time::sleep(RELOAD_DELAY).await;
         Ok(())
     }
@@ -112,7 +112,7 @@ impl Manager {
     async fn fetch(&self, view: &View, credential: Credential, id: &str) -> Result<String, Error> {
         let transport = self.dirs.transport("admin")?;
         let request = message!(v1::CredentialValue {
-            credential: credential.as_str().to_owned(),
+            credential: credential.into_str().to_owned(),
             rotation_id: id.to_owned()
         });
         let mut responses = FuturesUnordered::new();

@@ -101,7 +101,7 @@ impl Manager {
         self.view.send_replace(Some(view.clone()));
         for (credential, rotation) in &view.site.rotations {
             let result = self.rotate(&view, *credential, rotation).await;
-            self.report(credential.as_str(), result);
+            self.report(credential.into_str(), result);
         }
         let files = self.snapshot().await;
         let mut result = Ok(());

@@ -45,7 +45,7 @@ pub(crate) fn plan(
             vec![Action::write("secret-keys", keys, Access::Services)]
         }
         _ => {
-            let unknown = || Error::invalid(credential.as_str(), "is unknown; upgrade the host");
+            let unknown = || Error::invalid(credential.into_str(), "is unknown; upgrade the host");
             let (name, access) = file_of(credential).ok_or_else(unknown)?;
             vec![Action::write(name, value, access)]
         }

@@ -396,7 +396,9 @@ impl Catalogue {
         for (key, Kept { entry, .. }) in
             self.kept.lock().iter_mut().filter(|(_, kept)| kept.id == id)
         {
-            if entry.raw_hash_value.is_empty() && entry.raw_hash_algo == digest.algorithm().name() {
+            if entry.raw_hash_value.is_empty()
+                && entry.raw_hash_algo == digest.algorithm().into_str()
+            {
                 let completed = Entry { raw_hash_value: digest.to_string(), ..entry.clone() };
                 self.write(key, &completed)?;
                 *entry = completed;

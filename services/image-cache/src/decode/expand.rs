@@ -136,7 +136,7 @@ impl Decoding<'_> {
         let source_url = self.job.source_url.clone();
         let limit_bytes = self.job.max_image_bytes;
         let kind = if let Content::Compressed(compression) = wrapper {
-            compression.name()
+            compression.into_str()
         } else {
             "archive"
         };

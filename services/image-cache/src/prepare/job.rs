@@ -23,13 +23,6 @@ pub(crate) enum Phase {
     Verifying,
 }
 
-impl Phase {
-    #[deprecated = "STRUM"]
-    pub(crate) const fn name(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 /// How a preparation ended.
 pub(crate) type Outcome = Arc<Result<Entry, PrepareError>>;
 

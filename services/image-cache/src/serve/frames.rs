@@ -35,13 +35,6 @@ pub(super) enum View {
     Blocks,
 }
 
-impl View {
-    #[deprecated = "STRUM"]
-    pub(super) const fn name(self) -> &'static str {
-        self.into_str()
-    }
-}
-
 impl OpenPack {
     /// Length of a view in bytes.
     pub(super) fn total_bytes(&self, view: View) -> u64 {

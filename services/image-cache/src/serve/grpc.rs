@@ -310,7 +310,7 @@ fn progress(state: &JobState) -> v1::PrepareProgress {
     let milliseconds = state.phase_since.elapsed().as_millis().max(1);
     let rate = u128::from(state.done_bytes) * 1000 / milliseconds;
     v1::PrepareProgress {
-        phase: state.phase.name().to_owned(),
+        phase: state.phase.into_str().to_owned(),
         done_bytes: state.done_bytes,
         total_bytes: state.total_bytes,
         bytes_per_second: u64::try_from(rate).unwrap_or(u64::MAX),

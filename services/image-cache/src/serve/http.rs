@@ -115,7 +115,7 @@ async fn body(
     range: Range<u64>,
 ) -> Result<Body, Problem> {
     let Reader { image: id, client } = reader;
-    let served = shared.metrics.served(view.name());
+    let served = shared.metrics.served(view.into_str());
     let share = shared.shares.of(client);
     let reading = shared.catalogue.reading(id);
     let stream = healing_on_error(shared, id, pack.stream(view, range));
@@ -198,7 +198,7 @@ async fn open(shared: &Arc<Shared>, digest: ManifestDigest) -> Result<OpenPack, 
 fn etag(id: ManifestDigest, view: View) -> String {
     match view {
         View::Pack => format!("\"{id}\""),
-        View::Raw | View::Blocks => format!("\"{id}.{}\"", view.name()),
+        View::Raw | View::Blocks => format!("\"{id}.{}\"", view.into_str()),
     }
 }
 

@@ -78,7 +78,7 @@ impl Sources {
                 (&request.checksum, digest)
             {
                 (image.os_hash_algo, image.os_hash_value) =
-                    (digest.algorithm().name().to_owned(), digest.to_string());
+                    (digest.algorithm().into_str().to_owned(), digest.to_string());
             }
         }
         let temporary_url = match request.glance_image().filter(|_| asked.temporary_url) {

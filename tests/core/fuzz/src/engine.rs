@@ -11,7 +11,11 @@ use crate::hang::Watch;
 type Callback = unsafe extern "C" fn(*const u8, usize) -> c_int;
 
 unsafe extern "C" {
-    fn LLVMFuzzerRunDriver(count: &mut c_int, words: &mut *const *const c_char, run: Callback) -> c_int;
+    fn LLVMFuzzerRunDriver(
+        count: &mut c_int,
+        words: &mut *const *const c_char,
+        run: Callback,
+    ) -> c_int;
     fn LLVMFuzzerTestOneInput(data: *const u8, size: usize) -> c_int;
 }
 

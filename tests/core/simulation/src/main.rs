@@ -103,7 +103,7 @@ fn main() -> ExitCode {
                 total.lock().add(&coverage);
                 checked
             });
-            println!("{}", total.into_inner().expect("nothing panics while it holds the lock"));
+            println!("{}", total.into_inner());
             passed
         }
         Some(Mode::Disks { changes, worlds }) => return search_disks(*changes, worlds),

@@ -30,7 +30,8 @@ fn recorded_history_is_read_back() {
 }
 
 fn frozen(name: &str) -> String {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../release/compat/frozen/2ab018ff/core");
+    let directory =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../release/compat/frozen/2ab018ff/core");
     let packed = std::fs::read(directory.join(format!("{name}.txt.zst"))).unwrap();
     String::from_utf8(zstd::decode_all(packed.as_slice()).unwrap()).unwrap()
 }

@@ -33,7 +33,7 @@ fn everybody(cluster: &Cluster) -> Vec<(Option<Identity>, Transport)> {
     for &role in Role::VARIANTS {
         let listens = matches!(role, Role::Member | Role::Conductor | Role::ImageCache);
         let more: &[&str] = if listens { &["--host", "127.0.0.1"] } else { &[] };
-        let config = pki.issue(role.as_str(), "somebody", more).unwrap();
+        let config = pki.issue(role.into_str(), "somebody", more).unwrap();
         let identity = Identity::try_new(role, "somebody", None).unwrap();
         everybody.push((Some(identity), config.client(None).unwrap()));
     }

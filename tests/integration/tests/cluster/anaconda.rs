@@ -288,7 +288,7 @@ fn stock_template(python: &Path) -> String {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(IRONIC);
     let template = directory.join("ironic/drivers/modules/ks.cfg.template");
     let lock = fs::File::create(directory.with_added_extension("lock")).unwrap();
-    lock.lock();
+    lock.lock().unwrap();
     if !template.exists() {
         let mut pip = Command::new(python);
         pip.args([

@@ -26,7 +26,7 @@ fn shared(raw_bytes: u64, content_mib: u64) -> (PartitionedImage, String) {
     let name = format!("partitioned-image-{content_mib}");
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let lock = fs::File::create(directory.with_extension("lock")).unwrap();
-    lock.lock();
+    lock.lock().unwrap();
     let run = std::env::var("NEXTEST_RUN_ID").unwrap_or_else(|_| std::process::id().to_string());
     let digest_file = directory.join(format!("digest-{run}"));
     if !digest_file.exists() {

@@ -182,7 +182,7 @@ async fn takeover_during_a_slow_power_off_does_not_boot_the_agent_again() {
     let boots_before = agent_boots();
     // The simulated BMC changes no power state while this is locked.
     let bmc_lock = std::fs::File::open(machine.join("bmc.lock")).unwrap();
-    bmc_lock.lock();
+    bmc_lock.lock().unwrap();
     limit_caches(&cluster, 0);
     until_tear_down_attempt(&cluster, 1).await;
 

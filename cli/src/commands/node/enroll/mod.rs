@@ -77,7 +77,7 @@ impl Enroll {
             info.insert("redfish_address".to_owned(), address.as_str().into());
             pin(&mut info, fingerprint);
             let spec = NodeSpec {
-                driver: HardwareType::Redfish.as_str().to_owned(),
+                driver: HardwareType::Redfish.into_str().to_owned(),
                 driver_info: Some(to_struct(&info)),
                 conductor_group: self.conductor_group.clone(),
                 ..NodeSpec::default()

@@ -67,7 +67,7 @@ pub(crate) fn request(
 
 /// A boot device applies only to a request that starts or restarts the machine.
 fn check_boots(node: &Node, target: PowerTarget, device: BootOnce) -> Result<(), RequestError> {
-    let refuse = |reason: &str| Err(Invalid::new("boot_device", device.as_str(), reason).into());
+    let refuse = |reason: &str| Err(Invalid::new("boot_device", device.into_str(), reason).into());
     match target {
         PowerTarget::Reboot | PowerTarget::SoftReboot => Ok(()),
         PowerTarget::On if node.power.state != Some(PowerState::On) => Ok(()),

@@ -49,13 +49,13 @@ fn check(node: &Node, spec: &DeploymentSpec) -> Result<(), Invalid> {
     let interface = node.spec.deploy_interface();
     if ![DeployInterface::Direct, DeployInterface::Autodetect].contains(&interface) {
         let reason = "does not use a staged image; set it to `direct`";
-        return Err(Invalid::new("spec.deploy_interface", interface.as_str(), reason));
+        return Err(Invalid::new("spec.deploy_interface", interface.into_str(), reason));
     }
     if spec.image_download_source != ImageDownloadSource::Local {
         let reason = "does not use a staged image; set the node's driver_info.image_download_source to `local`";
         return Err(Invalid::new(
             "image_download_source",
-            spec.image_download_source.as_str(),
+            spec.image_download_source.into_str(),
             reason,
         ));
     }

@@ -46,11 +46,6 @@ pub enum Fate {
 }
 
 impl Fate {
-    #[deprecated = "STRUM"]
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-
     /// Whether the disk may lose data.
     #[must_use]
     pub const fn is_destructive(self) -> bool {

@@ -88,7 +88,7 @@ impl PreviewedDisks {
             };
             let mut fates = earlier.iter().map(|it| self.disks[*it].fate);
             if let Some(was) = fates.find(|was| !self.permits(*was, *fate)) {
-                let difference = format!("it would be {}, not {}", fate.as_str(), was.as_str());
+                let difference = format!("it would be {}, not {}", fate.into_str(), was.into_str());
                 return Err(changed(disk, &difference));
             }
             if earlier.is_empty() && !self.may_lack(survey, disk, *fate) {

@@ -53,7 +53,7 @@ impl EventRecord {
         out.write_all(br#","subject":"#)?;
         if let Some(id) = subject.uuid() {
             out.push(b'"');
-            out.write_all(subject.kind().as_bytes())?;
+            out.write_all(subject.into_str().as_bytes())?;
             out.push(b'/');
             put_uuid(out, id);
             out.push(b'"');

@@ -22,7 +22,7 @@ pub(crate) fn decide(state: &State, command: &Command, node: &Node, verb: &Actio
     if let Action::Adopt(order) = verb
         && state.can_adopt_again(node)
     {
-        refuse_protected(node, name.as_str())?;
+        refuse_protected(node, name.into_str())?;
         let mut events = vec![Event::DeploymentCleared {}];
         events.extend(adopt(state, command, node, &order.spec)?);
         return Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect());
@@ -60,14 +60,14 @@ pub(crate) fn decide(state: &State, command: &Command, node: &Node, verb: &Actio
         }
         Action::Deploy(order) | Action::Rebuild(order) => {
             if name == Verb::Rebuild {
-                refuse_protected(node, name.as_str())?;
+                refuse_protected(node, name.into_str())?;
             }
             let spec = if order.is_repeat { &repeated(state, node)? } else { &order.spec };
             let labels = state.labels_of(node, command.project.as_deref(), verb);
             deploy(state, command.id, node, name, spec, labels.as_ref())?
         }
         Action::Undeploy => {
-            refuse_protected(node, name.as_str())?;
+            refuse_protected(node, name.into_str())?;
             replaced(node, name, to, Plan::undeploy(command.id, is_left_running(state, node)))
         }
         Action::Rescue { password_hash } => {
@@ -162,7 +162,7 @@ pub(crate) fn check_turn(
     state.check_controlled(node)?;
     after(node, verb)?;
     if verb == Verb::Rebuild {
-        refuse_protected(node, verb.as_str())?;
+        refuse_protected(node, verb.into_str())?;
     }
     refuse_in_maintenance(node, verb)?;
     let fits = state.with_hints(node, spec).and_then(|spec| node.check_fit(&spec));

@@ -262,7 +262,7 @@ impl Preview {
         let mut effects: Vec<_> = self
             .disks
             .iter()
-            .map(|(it, effect)| (&it.wwn, &it.serial, it.size_bytes, effect.as_str()))
+            .map(|(it, effect)| (&it.wwn, &it.serial, it.size_bytes, effect.into_str()))
             .collect();
         effects.sort_unstable();
         let kinds: Vec<_> = plans.iter().map(|(kind, _)| kind).collect();
@@ -302,7 +302,7 @@ impl Preview {
             let root = if work.root.is_some() { "the root disk is written, and " } else { "" };
             self.notes.push(format!(
                 "the node has no inventory: {root}unprotected disks are {}",
-                work.others.as_str()
+                work.others.into_str()
             ));
         } else if work.is_destructive() {
             self.add_notes(&survey, &rules, &work, &mut planned, deployment);

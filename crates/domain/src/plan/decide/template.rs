@@ -22,7 +22,7 @@ pub(crate) fn update(
     let kind = state.templates.existing(id)?.spec.kind;
     if kind != spec.kind {
         let reason = format!("cannot be changed: it is a {kind}");
-        return Err(Invalid::new("spec.kind", spec.kind.as_str(), reason).into());
+        return Err(Invalid::new("spec.kind", spec.kind.into_str(), reason).into());
     }
     spec.check()?;
     if !state.templates.check_change(id, expected, spec)? {

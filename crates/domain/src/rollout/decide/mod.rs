@@ -184,7 +184,9 @@ fn check_request(spec: &RolloutSpec, options: &RolloutOptions) -> Result<(), Inv
     options.check()?;
     match (spec.runs_runbooks(), options.runbooks.is_empty()) {
         (true, true) => Err(Invalid::new("runbooks", "", "is required")),
-        (false, false) => Err(Invalid::new("verb", spec.verb().as_str(), "does not run runbooks")),
+        (false, false) => {
+            Err(Invalid::new("verb", spec.verb().into_str(), "does not run runbooks"))
+        }
         (true, false) | (false, true) => spec.check(),
     }
 }
@@ -234,7 +236,7 @@ pub(crate) fn steer(
         return Err(ErrorKind::RolloutNotRunning {
             rollout: rollout.label(),
             state: rollout.standing.as_str().to_owned(),
-            verb: verb.as_str().to_owned(),
+            verb: verb.into_str().to_owned(),
         }
         .into());
     }
@@ -287,7 +289,7 @@ pub(crate) fn call_back(
         (_, _) => Err(ErrorKind::NotChecking {
             node: known.label(),
             rollout: rollout.label(),
-            stage: stage.as_str().to_owned(),
+            stage: stage.into_str().to_owned(),
         }
         .into()),
     }

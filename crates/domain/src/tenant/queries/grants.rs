@@ -76,7 +76,7 @@ impl Request<'_> {
 
     fn check_deployment(&self, spec: &DeploymentSpec) -> Result<(), Refusal> {
         let spec = spec.detected();
-        let name = spec.deploy_interface.as_str();
+        let name = spec.deploy_interface.into_str();
         let risk = risk_of_interface(spec.deploy_interface);
         if let Some(risk) = risk.filter(|_| self.node.spec.separates_tenants()) {
             let action = format!("use the deploy interface `{name}` on");

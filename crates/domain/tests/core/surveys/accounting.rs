@@ -17,7 +17,9 @@ fn added(known: &KnownDisks, done: &[Disk], minimum: Option<Level>) -> Vec<Strin
     let shortfall = Shortfall::of(&known.survey, &known.missing, &rules);
     let account = account(known, &shortfall, &rules.policy, &erasure);
     let media = account.present.iter().chain(&account.absent);
-    media.map(|it| format!("{} {}", it.device.replace("/dev/", ""), it.outcome.as_str())).collect()
+    media
+        .map(|it| format!("{} {}", it.device.replace("/dev/", ""), it.outcome.into_str()))
+        .collect()
 }
 
 /// The entries for the BMC's media, with a minimum level.

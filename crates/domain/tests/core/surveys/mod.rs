@@ -119,7 +119,7 @@ fn deploying(survey: &Survey, rules: &DiskRules, request: RootRequest) -> DiskPl
 /// The fates of a plan, or its refusal with the reason.
 fn outcome(plan: DiskPlan) -> String {
     match plan.approved() {
-        Ok(plan) => plan.fates.iter().map(|it| it.fate.as_str()).collect::<Vec<_>>().join(", "),
+        Ok(plan) => plan.fates.iter().map(|it| it.fate.into_str()).collect::<Vec<_>>().join(", "),
         Err(problem) => format!("{}: {}", problem.reason.as_str(), problem.message),
     }
 }

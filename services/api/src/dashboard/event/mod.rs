@@ -5,11 +5,11 @@ mod search;
 use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::header;
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{Html as HtmlResponse, IntoResponse, Response};
 use bessemer_domain::{Event, EventRecord, RequestError, Revision, Subject};
 use bessemer_ledger::Ledger;
 use bessemer_wire::{event, words};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use self::search::{Found, Search};
@@ -48,7 +48,7 @@ pub(super) struct Fields {
 pub(super) async fn page(
     State(dashboard): Shared,
     Query(fields): Query<Fields>,
-) -> Result<Html<String>, Problem> {
+) -> Result<HtmlResponse<String>, Problem> {
     let state = dashboard.api.ledger.state();
     let found = Search::try_new(&fields, &state)?.run(&dashboard.api.ledger, &state, PAGE)?;
     let main = html! {
@@ -63,7 +63,7 @@ pub(super) async fn page(
         }
     };
     let page = Page { tab: Tab::Events, title: "Events", live: None, scripts: &[] };
-    Ok(Html(page.with(&dashboard.api, &main).into_string()))
+    Ok(HtmlResponse(page.with(&dashboard.api, &main).into_string()))
 }
 
 /// `GET /events.jsonl`
@@ -91,7 +91,7 @@ fn line(ledger: &Ledger, revision: Revision) -> Result<String, RequestError> {
     Ok(format!("{}\n", serde_json::Value::Object(record.unwrap_or_default())))
 }
 
-fn form(fields: &Fields) -> Markup {
+fn form(fields: &Fields) -> Html {
     html! {
         form.filters method="get" action="/events" role="search" {
             h1 { "Events" }
@@ -118,7 +118,7 @@ const KINDS: [&str; 8] = [
     "cluster.",
 ];
 
-fn table(found: &Found, fields: &Fields) -> Markup {
+fn table(found: &Found, fields: &Fields) -> Html {
     html! {
         @if found.events.is_empty() { p.note { "No events match." } } @else {
             div.scroll tabindex="0" { table.history {
@@ -136,7 +136,7 @@ fn table(found: &Found, fields: &Fields) -> Markup {
     }
 }
 
-fn subject(subject: &Subject, found: &Found) -> Markup {
+fn subject(subject: &Subject, found: &Found) -> Html {
     match subject {
         Subject::Node(id) => {
             let name = found.names.get(&id.as_uuid());
@@ -155,7 +155,7 @@ fn subject(subject: &Subject, found: &Found) -> Markup {
     }
 }
 
-fn older(found: &Found, fields: &Fields) -> Markup {
+fn older(found: &Found, fields: &Fields) -> Html {
     let Some(older) = found.older else { return html! {} };
     html! { p { a.button href=(format!("/events?{}", query(fields, Some(older)))) rel="next" { "Older" } } }
 }

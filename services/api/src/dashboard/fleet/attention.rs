@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bessemer_domain::node::{Node, ProvisionState};
 use bessemer_domain::{Reason, State, plan};
 use bessemer_wire::redact;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::dashboard::layout::{Section, natural_key, with_code};
 use crate::dashboard::node::retry;
@@ -18,8 +18,8 @@ const NAMES_MAX: usize = 6;
 
 /// The stable reason of a node's error, if it has one, and the cause.
 fn failure<'a>(state: &'a State, node: &Node) -> (&'a str, String) {
-    let error = node.last_error.as_deref().or_else(|| node.fault.map(|it| it.as_str()));
-    let error = redact::text(error.unwrap_or_else(|| node.provision.state.as_str()));
+    let error = node.last_error.as_deref().or_else(|| node.fault.map(|it| it.into_str()));
+    let error = redact::text(error.unwrap_or_else(|| node.provision.state.into_str()));
     (state.failure_reason(node.id).unwrap_or_default(), headline(&error))
 }
 
@@ -41,7 +41,7 @@ pub(super) fn reasons(state: &State, node: &Node) -> String {
     alerts.sort_by_key(|(_, alert)| Reverse(alert.severity));
     for (source, alert) in alerts {
         let message = headline(&redact::text(&alert.message));
-        reasons.push(format!("{} alert from {source}: {message}", alert.severity.as_str()));
+        reasons.push(format!("{} alert from {source}: {message}", alert.severity.into_str()));
     }
     reasons.extend(node.spec.retired.as_ref().map(|_| "retired".to_owned()));
     reasons.extend(node.maintenance.as_ref().map(|it| match it.reason.as_str() {
@@ -93,7 +93,7 @@ pub(super) fn causes<'a>(
     Section::new("causes", body)
 }
 
-fn row(state: &State, mut nodes: Vec<&Node>, may_act: bool) -> Markup {
+fn row(state: &State, mut nodes: Vec<&Node>, may_act: bool) -> Html {
     nodes.sort_by_cached_key(|node| natural_key(&node.label()));
     let (reason, cause) = failure(state, nodes[0]);
     let (first, more) = nodes.split_at(nodes.len().min(NAMES_MAX));

@@ -6,7 +6,7 @@ use bessemer_domain::fitness::queries::{count_by, usual_keys};
 use bessemer_domain::node::Node;
 use bessemer_domain::selector::NodeKey;
 use bessemer_wire::redact;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::dashboard::layout::{Section, grouped, natural_key};
 
@@ -22,7 +22,7 @@ pub(super) fn tables(state: &State, nodes: &[&Node]) -> Section {
     )
 }
 
-fn table(state: &State, nodes: &[&Node], key: NodeKey, title: &str) -> Option<Markup> {
+fn table(state: &State, nodes: &[&Node], key: NodeKey, title: &str) -> Option<Html> {
     let mut rows = Vec::from_iter(count_by(state, nodes.iter().copied(), &[key]));
     if rows.iter().all(|(values, _)| values[0].is_empty()) {
         return None;
@@ -31,7 +31,7 @@ fn table(state: &State, nodes: &[&Node], key: NodeKey, title: &str) -> Option<Ma
     Some(html! {
         section.panel aria-label={ "Servers by " (title.to_lowercase()) } {
             div.scroll tabindex="0" { table {
-                thead { tr { th { (title) } @for kind in Availability::ALL { th.right { (kind.as_str()) } } } }
+                thead { tr { th { (title) } @for kind in Availability::ALL { th.right { (kind.into_str()) } } } }
                 tbody { @for (values, counts) in rows.iter().take(ROWS_MAX) { tr {
                     td { @if values[0].is_empty() { span.note { "none" } } @else { (redact::text(&values[0])) } }
                     @for (kind, count) in Availability::ALL.into_iter().zip(counts) {

@@ -13,11 +13,11 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{Html as HtmlResponse, IntoResponse, Response};
 use bessemer_access::Who;
 use bessemer_domain::node::{Node, ProvisionState};
 use bessemer_domain::{RequestError, State as ClusterState, Tip};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use strum::VariantArray;
 
@@ -45,10 +45,10 @@ fn passes(filter: &str, state: &ClusterState, node: &Node) -> bool {
         "attention" => {
             !attention::reasons(state, node).is_empty() || attention::is_late(state, node)
         }
-        "free" | "leased" | "unfit" => filter == state.availability(node).as_str(),
+        "free" | "leased" | "unfit" => filter == state.availability(node).into_str(),
         "failed" => node.has_failed(),
         "maintenance" => node.maintenance.is_some(),
-        name => name == node.provision.state.as_str(),
+        name => name == node.provision.state.into_str(),
     }
 }
 
@@ -97,7 +97,7 @@ pub(super) async fn page(
                 (form(&state, &search, &View::default()))
                 p.panel.problem role="alert" { (layout::with_code(&invalid.to_string())) }
             };
-            let body = Html(page.with(&dashboard.api, &main).into_string());
+            let body = HtmlResponse(page.with(&dashboard.api, &main).into_string());
             return (axum::http::StatusCode::BAD_REQUEST, body).into_response();
         }
     };
@@ -120,7 +120,7 @@ pub(super) async fn page(
     let live = format!("/fleet/live?{}", search.query("", "", 0));
     page.live = Some(&live);
     page.scripts = &["map.js", "fleet.js"];
-    Html(page.with(&dashboard.api, &main).into_string()).into_response()
+    HtmlResponse(page.with(&dashboard.api, &main).into_string()).into_response()
 }
 
 /// `GET /fleet.json`: all rows at once, for the map.
@@ -149,7 +149,7 @@ pub(super) async fn live(
     Ok(stream::answer(&dashboard, changes))
 }
 
-fn form(state: &ClusterState, search: &Search, view: &View) -> Markup {
+fn form(state: &ClusterState, search: &Search, view: &View) -> Html {
     const SEARCHED: &str = "Name, MAC, image, reason or owner";
     html! {
         form.filters action="/" method="get" role="search" {
@@ -177,13 +177,13 @@ fn form(state: &ClusterState, search: &Search, view: &View) -> Markup {
     }
 }
 
-fn filters(state: &ClusterState, search: &Search, view: &View) -> Markup {
+fn filters(state: &ClusterState, search: &Search, view: &View) -> Html {
     let nodes: Vec<_> = view.nodes(state).collect();
     let mut counts = BTreeMap::<ProvisionState, usize>::new();
     for node in &nodes {
         *counts.entry(node.provision.state).or_default() += 1;
     }
-    let chip = |name: &str, style: &str, count: usize, title: Markup| {
+    let chip = |name: &str, style: &str, count: usize, title: Html| {
         let is_current = search.state == name;
         html! {
             a class={ "state " (style) } href={ "/?" (search.query(name, &search.sort, 0)) }
@@ -203,7 +203,7 @@ fn filters(state: &ClusterState, search: &Search, view: &View) -> Markup {
             @for state in ProvisionState::VARIANTS {
                 @let phase = Phase::of(*state);
                 @let title = html! { span.mark aria-hidden="true" { (phase.mark()) } (state) };
-                (chip(state.as_str(), phase.name(), *counts.get(state).unwrap_or(&0), title))
+                (chip(state.into_str(), phase.into_str(), *counts.get(state).unwrap_or(&0), title))
             }
         }
     }

@@ -19,7 +19,7 @@ pub(super) fn snapshot(state: &State, view: &View) -> Value {
         .iter()
         .map(|state| {
             let phase = Phase::of(*state);
-            json!({ "name": state.as_str(), "phase": phase.name(), "mark": phase.mark() })
+            json!({ "name": state.into_str(), "phase": phase.into_str(), "mark": phase.mark() })
         })
         .collect();
     let rows: Vec<_> = view.nodes(state).map(|node| row(state, view, node)).collect();

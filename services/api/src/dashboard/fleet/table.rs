@@ -3,7 +3,7 @@
 use bessemer_domain::node::Node;
 use bessemer_domain::{State, plan};
 use bessemer_wire::time;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::view::View;
 use super::{Search, row};
@@ -78,7 +78,7 @@ impl Search {
     }
 }
 
-pub(super) fn table(state: &State, search: &Search, view: &View, may_act: bool) -> Markup {
+pub(super) fn table(state: &State, search: &Search, view: &View, may_act: bool) -> Html {
     let is_descending = search.sort.starts_with('-');
     let sorted = COLUMNS
         .iter()
@@ -131,12 +131,12 @@ pub(super) fn table(state: &State, search: &Search, view: &View, may_act: bool) 
     }
 }
 
-fn line(state: &State, node: &Node, may_act: bool) -> Markup {
+fn line(state: &State, node: &Node, may_act: bool) -> Html {
     html! {
         tr {
             @if may_act { td { input type="checkbox" form="selection" name="node" value=(node.id) aria-label=(format!("Select {}", node.label())); } }
             td { a href=(format!("/nodes/{}", node.id)) { (node.label()) } }
-            td { (layout::chip(Phase::of_node(node), node.provision.state.as_str())) @if node.maintenance.is_some() { " " span.chip { "maintenance" } } @if state.unfit_by(node).is_some() { " " span.chip.failed { "unfit" } } }
+            td { (layout::chip(Phase::of_node(node), node.provision.state.into_str())) @if node.maintenance.is_some() { " " span.chip { "maintenance" } } @if state.unfit_by(node).is_some() { " " span.chip.failed { "unfit" } } }
             td.right { (layout::lasting(Some(&time::to_proto(node.provision.since)))) }
             @for (cell, (key, _)) in cells(state, node).iter().zip(COLUMNS).skip(3) { td.why[key == "why"] { (cell) } }
         }

@@ -66,7 +66,7 @@ impl View {
         let usable = extra.into_iter().filter(|key| key.parse::<NodeKey>().is_ok());
         let mut keys: Vec<_> = usable.take(EXTRA_KEYS_MAX).collect();
         let fields = Field::VARIANTS.iter().filter(|it| **it != Field::Name);
-        keys.extend(fields.map(|it| it.as_str().to_owned()));
+        keys.extend(fields.map(|it| it.into_str().to_owned()));
         keys.extend(self.group.as_ref().map(ToString::to_string).filter(|it| !keys.contains(it)));
         keys
     }

@@ -195,7 +195,7 @@ pub(super) fn page(
                 input type="hidden" name="version" value=(fields.version);
                 (input("Name", "name", &fields.name, ""))
                 @if id.is_none() {
-                    label.field { "Hardware type" select name="driver" { @for driver in HardwareType::VARIANTS.iter().map(|it| it.as_str()) { option selected[fields.driver == driver] { (driver) } } } }
+                    label.field { "Hardware type" select name="driver" { @for driver in HardwareType::VARIANTS.iter().map(|it| it.into_str()) { option selected[fields.driver == driver] { (driver) } } } }
                     (input("MAC addresses", "mac_addresses", &fields.mac_addresses, "separated by spaces; read from a Redfish BMC if empty"))
                 }
                 @if id.is_none() || prefix(&fields.driver).is_some() {
@@ -204,7 +204,7 @@ pub(super) fn page(
                         (input("BMC user name", "username", &fields.username, ""))
                         label.field { "BMC password" input type="password" name="password" autocomplete="new-password"; @if id.is_some() { span.note { "empty keeps the stored one" } } }
                     }
-                    @if fields.driver != HardwareType::Ipmi.as_str() { (input("Redfish certificate", "verify_ca", &fields.verify_ca, certificate_note)) }
+                    @if fields.driver != HardwareType::Ipmi.into_str() { (input("Redfish certificate", "verify_ca", &fields.verify_ca, certificate_note)) }
                 }
                 div.pair {
                     (input("Resource class", "resource_class", &fields.resource_class, ""))

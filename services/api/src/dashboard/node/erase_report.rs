@@ -2,12 +2,12 @@
 
 use axum::Extension;
 use axum::extract::{Path, Query, State};
-use axum::response::Html;
+use axum::response::Html as HtmlResponse;
 use bessemer_access::Who;
 use bessemer_domain::RequestError;
 use bessemer_proto::{message, v1};
 use bessemer_wire::erasure;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::dashboard::Shared;
 use crate::dashboard::layout::{Page, Tab};
@@ -26,7 +26,7 @@ pub(crate) async fn page(
     Extension(who): Extension<Who>,
     Path(node): Path<String>,
     Query(Selection { revision }): Query<Selection>,
-) -> Result<Html<String>, Problem> {
+) -> Result<HtmlResponse<String>, Problem> {
     let has_none = revision == 0
         && dashboard.api.ledger.look(|state| {
             Ok::<_, RequestError>(state.last_erasure(super::found(state, &node)?).is_none())
@@ -38,10 +38,10 @@ pub(crate) async fn page(
         content(&dashboard.api.get_erase_report(&Requester::new(who), request).await?)
     };
     let page = Page { tab: Tab::None, title: "Erase report", live: None, scripts: &[] };
-    Ok(Html(page.with(&dashboard.api, &main).into_string()))
+    Ok(HtmlResponse(page.with(&dashboard.api, &main).into_string()))
 }
 
-fn content(report: &v1::NodeEraseReport) -> Markup {
+fn content(report: &v1::NodeEraseReport) -> Html {
     html! {
         div.head {
             h1 { "Erase report" }
@@ -68,7 +68,7 @@ fn content(report: &v1::NodeEraseReport) -> Markup {
     }
 }
 
-fn list(fields: &[(&str, String)]) -> Markup {
+fn list(fields: &[(&str, String)]) -> Html {
     html! {
         dl.facts { @for (label, value) in fields { div { dt { (label) } dd { (value) } } } }
     }

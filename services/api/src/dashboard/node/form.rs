@@ -2,11 +2,11 @@
 
 use axum::Extension;
 use axum::extract::{Path, State};
-use axum::response::Html;
+use axum::response::Html as HtmlResponse;
 use bessemer_access::Who;
 use bessemer_domain::node::Verb;
 use bessemer_wire::ssh_key;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -62,7 +62,7 @@ pub(in crate::dashboard) async fn form(
     State(dashboard): Shared,
     Extension(who): Extension<Who>,
     Path((reference, action)): Path<(String, String)>,
-) -> Result<Html<String>, Problem> {
+) -> Result<HtmlResponse<String>, Problem> {
     let action = Action::named(&action).ok_or_else(|| Problem::not_found("unknown action"))?;
     page(&dashboard, &who, &reference, action, &Fields::default(), None).await
 }
@@ -75,7 +75,7 @@ pub(super) async fn page(
     action: Action,
     values: &Fields,
     problem: Option<&Problem>,
-) -> Result<Html<String>, Problem> {
+) -> Result<HtmlResponse<String>, Problem> {
     let id = dashboard.api.ledger.look(|state| found(state, reference))?;
     let known = known(dashboard, id)?;
     let fields = fields(dashboard, action, values, true).await;
@@ -87,10 +87,10 @@ pub(super) async fn page(
         @if let Some(problem) = problem { (problem.notice()) }
         (confirmation(&known, action, &fields))
     };
-    Ok(Html(page.with(&dashboard.api, &main).into_string()))
+    Ok(HtmlResponse(page.with(&dashboard.api, &main).into_string()))
 }
 
-fn confirmation(known: &NodeData, action: Action, fields: &Markup) -> Markup {
+fn confirmation(known: &NodeData, action: Action, fields: &Html) -> Html {
     let id = known.metadata().id;
     let label = known.label();
     html! {
@@ -118,7 +118,7 @@ pub(super) async fn fields(
     action: Action,
     values: &Fields,
     is_single: bool,
-) -> Markup {
+) -> Html {
     match action {
         Action::Provision(Verb::Adopt) => deployment(dashboard, values, true, is_single).await,
         Action::Provision(Verb::Deploy | Verb::Rebuild) | Action::ProvideAndDeploy => html! {
@@ -168,7 +168,7 @@ async fn deployment(
     values: &Fields,
     is_required: bool,
     is_single: bool,
-) -> Markup {
+) -> Html {
     let prepared = prepared_names(dashboard).await;
     let note = if is_required {
         "URL, or the name of a prepared image"

@@ -2,13 +2,13 @@
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{Html as HtmlResponse, IntoResponse, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::node::Node;
 use bessemer_domain::{Invalid, RequestError};
 use bessemer_proto::{message, v1};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -45,7 +45,7 @@ enum Role {
 pub(in crate::dashboard) async fn form(
     State(dashboard): Shared,
     Path(node): Path<String>,
-) -> Result<Html<String>, Problem> {
+) -> Result<HtmlResponse<String>, Problem> {
     let nodes = selected(&dashboard, [node.as_str()].into_iter())?;
     Ok(page(&dashboard, &nodes, &Fields::default(), None))
 }
@@ -77,7 +77,7 @@ pub(in crate::dashboard) async fn send(
     Ok((status, page).into_response())
 }
 
-fn result(nodes: &[Node], response: &v1::HandOverNodesResponse) -> Markup {
+fn result(nodes: &[Node], response: &v1::HandOverNodesResponse) -> Html {
     html! { section.panel.narrow {
         h1 { "Handed over" }
         @for (node, handed) in nodes.iter().zip(&response.nodes) {
@@ -92,7 +92,7 @@ pub(super) fn page(
     nodes: &[Node],
     fields: &Fields,
     problem: Option<&Problem>,
-) -> Html<String> {
+) -> HtmlResponse<String> {
     let ids: Vec<_> = nodes.iter().map(|it| it.id.to_string()).collect();
     let roles = [
         (Role::Lessee, "lessee", "A new lessee"),
@@ -127,7 +127,7 @@ pub(super) fn page(
     render(dashboard, &main)
 }
 
-fn render(dashboard: &Dashboard, main: &Markup) -> Html<String> {
+fn render(dashboard: &Dashboard, main: &Html) -> HtmlResponse<String> {
     let page = Page { tab: Tab::None, title: TITLE, live: None, scripts: &["forms.js"] };
-    Html(page.with(&dashboard.api, main).into_string())
+    HtmlResponse(page.with(&dashboard.api, main).into_string())
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::sync::Mutex;
 
 use crate::dashboard::Dashboard;
@@ -48,7 +48,7 @@ impl Reader {
     }
 }
 
-pub(super) fn chip(health: &str) -> Markup {
+pub(super) fn chip(health: &str) -> Html {
     html! {
         @match health {
             "" => {}
@@ -59,7 +59,7 @@ pub(super) fn chip(health: &str) -> Markup {
     }
 }
 
-pub(super) fn panels(health: &v1::NodeHealth) -> Markup {
+pub(super) fn panels(health: &v1::NodeHealth) -> Html {
     let mut sensors: Vec<_> = health.sensors.iter().collect();
     sensors.sort_by_key(|sensor| ["", "OK"].contains(&sensor.health.as_str()));
     let abnormal =
@@ -87,7 +87,7 @@ pub(super) fn panels(health: &v1::NodeHealth) -> Markup {
     }
 }
 
-fn table(sensors: &[&v1::SensorReading]) -> Markup {
+fn table(sensors: &[&v1::SensorReading]) -> Html {
     html! {
         div.scroll tabindex="0" { table {
             thead { tr { th { "Sensor" } th.right { "Reading" } th { "Health" } } }

@@ -2,7 +2,7 @@
 
 use bessemer_domain::{Event, EventRecord};
 use bessemer_ledger::StoredEvent;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::NodeData;
 use crate::dashboard::event::{described, masked_text};
@@ -33,7 +33,7 @@ const fn is_turning_point(event: &Event) -> bool {
     )
 }
 
-pub(super) fn history(events: &[Read<'_>], known: &NodeData) -> Markup {
+pub(super) fn history(events: &[Read<'_>], known: &NodeData) -> Html {
     let id = known.metadata().id;
     html! {
         section.panel {

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::response::{Html as HtmlResponse, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::node::{Node, Verb};
 use bessemer_domain::selector::queries::describe_skip;
 use bessemer_domain::{Cause, Invalid, RequestError};
 use futures::{StreamExt, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use uuid::Uuid;
 
 use super::act::send;
@@ -26,7 +26,7 @@ pub(super) const NODES_MAX: usize = 1000;
 const AT_ONCE: usize = 16;
 
 /// The choice of actions above the table.
-pub(in crate::dashboard) fn actions() -> Markup {
+pub(in crate::dashboard) fn actions() -> Html {
     html! {
         select name="action" aria-label="Action for the selected nodes" required {
             option value="" { "With the selected…" }
@@ -69,7 +69,7 @@ pub(in crate::dashboard) async fn form(
     State(dashboard): Shared,
     Extension(who): Extension<Who>,
     Form(pairs): Form<Vec<(String, String)>>,
-) -> Result<Html<String>, Problem> {
+) -> Result<HtmlResponse<String>, Problem> {
     let values = |name: &'static str| {
         pairs.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     };
@@ -92,7 +92,7 @@ fn skipped_note(
     retry: bool,
     selected: &[Node],
     skipped: &[(&Node, Cause)],
-) -> Markup {
+) -> Html {
     let mut by_cause = BTreeMap::<_, Vec<_>>::new();
     for (node, cause) in skipped {
         by_cause.entry(describe_skip(cause.as_str())).or_default().push(node.label());
@@ -120,8 +120,8 @@ async fn page(
     action: Action,
     nodes: &[Node],
     values: &Fields,
-    notice: Markup,
-) -> Html<String> {
+    notice: Html,
+) -> HtmlResponse<String> {
     let selected = nodes;
     let state = dashboard.api.ledger.state();
     let (nodes, left_out): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| {
@@ -185,7 +185,7 @@ async fn page(
         }
     };
     let page = Page { tab: Tab::None, title: &title, live: None, scripts: &["forms.js"] };
-    Html(page.with(&dashboard.api, &main).into_string())
+    HtmlResponse(page.with(&dashboard.api, &main).into_string())
 }
 
 /// `POST /selection/{action}`. A node that refuses does not stop the others.

@@ -2,7 +2,7 @@
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::response::{Html as HtmlResponse, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::RequestError;
@@ -12,7 +12,7 @@ use bessemer_domain::network::{Backend, SWITCHPORT, Switchport};
 use bessemer_domain::node::implementations;
 use bessemer_proto::v1;
 use bessemer_wire::{json, network};
-use maud::{Markup, html};
+use maud::{Html, html};
 use prost_types::FieldMask;
 use serde::Deserialize;
 use uuid::Uuid;
@@ -62,7 +62,7 @@ impl Fields {
     }
 }
 
-pub(super) fn panel(known: &NodeData) -> Markup {
+pub(super) fn panel(known: &NodeData) -> Html {
     let Some(status) = known.status().network else { return html! {} };
     html! {
         section.panel {
@@ -194,7 +194,7 @@ fn page(
     let ports: Vec<_> = dashboard.api.ledger.look(|state| state.ports().of(id).cloned().collect());
     let driver = known.node.spec.as_ref().map_or("", |spec| &spec.driver);
     let has_vifs = Backend::named(interface(&known)).is_some_and(Backend::has_vifs);
-    let form = |change: &str, version: u64, button: &str, content: Markup| {
+    let form = |change: &str, version: u64, button: &str, content: Html| {
         html! {
             form method="post" action=(format!("/nodes/{id}/network")) {
                 input type="hidden" name="command_id" value=(Uuid::new_v4());
@@ -240,11 +240,11 @@ fn page(
         }
     };
     let page = Page { tab: Tab::None, title: "Network", live: None, scripts: &["forms.js"] };
-    let page = Html(page.with(&dashboard.api, &main).into_string());
+    let page = HtmlResponse(page.with(&dashboard.api, &main).into_string());
     Ok((problem.map_or(StatusCode::OK, |it| it.status()), page).into_response())
 }
 
-fn port_fields(port: &Port, values: &Fields, has_vifs: bool) -> Markup {
+fn port_fields(port: &Port, values: &Fields, has_vifs: bool) -> Html {
     html! {
         input type="hidden" name="port" value=(port.id);
         div.pair {

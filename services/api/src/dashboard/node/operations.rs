@@ -2,7 +2,7 @@
 
 use bessemer_domain::order::operation::{Ending, Operation};
 use bessemer_wire::{quantity, redact, time};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::dashboard::layout::{self, with_code};
 use crate::dashboard::phase::Phase;
@@ -11,7 +11,7 @@ use crate::handlers::diagnose::causes::headline;
 pub(super) const SHOWN_MAX: usize = 10;
 
 /// Only those who may act can read logs.
-pub(super) fn panel(newest_first: &[Operation], may_act: bool) -> Markup {
+pub(super) fn panel(newest_first: &[Operation], may_act: bool) -> Html {
     html! { @if !newest_first.is_empty() {
         section.panel #operations aria-label="Operations" {
             h2 { "Operations" }
@@ -27,7 +27,7 @@ pub(super) fn panel(newest_first: &[Operation], may_act: bool) -> Markup {
     } }
 }
 
-fn row(operation: &Operation, may_act: bool) -> Markup {
+fn row(operation: &Operation, may_act: bool) -> Html {
     let Operation { order, node, actor, started_at, end, .. } = operation;
     let ending = end.as_ref().map(|it| it.result.state);
     let phase = match ending {
@@ -39,7 +39,7 @@ fn row(operation: &Operation, may_act: bool) -> Markup {
     let message = end.as_ref().map(|it| redact::text(&it.result.message)).unwrap_or_default();
     html! { tr {
         td { (order.kind) }
-        td { (layout::chip(phase, ending.map_or("running", Ending::as_str))) }
+        td { (layout::chip(phase, ending.map_or("running", |it| it.into_str()))) }
         td.wrap title=(message) { (with_code(&headline(&message))) }
         td {
             @if let Some(id) = order.rollout {

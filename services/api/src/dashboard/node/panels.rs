@@ -3,7 +3,7 @@
 use bessemer_proto::v1;
 use bessemer_wire::deployment::raw_digest;
 use bessemer_wire::{fitness, json, quantity, redact};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::NodeData;
 use super::verb::Action;
@@ -14,7 +14,7 @@ use crate::dashboard::layout::{
 use crate::handlers::diagnose::causes::headline;
 
 /// Name, state and actions.
-pub(super) fn head(known: &NodeData, may_act: bool) -> Markup {
+pub(super) fn head(known: &NodeData, may_act: bool) -> Html {
     let (metadata, status) = (known.metadata(), known.status());
     html! {
         div.head {
@@ -75,7 +75,7 @@ fn power(status: &v1::NodeStatus) -> String {
 }
 
 /// The node's current wait, with its progress.
-pub(super) fn waiting(known: &NodeData) -> Markup {
+pub(super) fn waiting(known: &NodeData) -> Html {
     let status = known.status();
     let Some(wait) = &status.waiting_on else { return html! {} };
     html! {
@@ -93,7 +93,7 @@ pub(super) fn waiting(known: &NodeData) -> Markup {
     }
 }
 
-fn bytes(progress: &v1::Progress) -> Markup {
+fn bytes(progress: &v1::Progress) -> Html {
     if progress.turn.is_some() {
         return html! {};
     }
@@ -118,7 +118,7 @@ fn bytes(progress: &v1::Progress) -> Markup {
 }
 
 /// The node's remaining details.
-pub(super) fn facts(known: &NodeData) -> Markup {
+pub(super) fn facts(known: &NodeData) -> Html {
     let (metadata, status) = (known.metadata(), known.status());
     let spec = known.node.spec.clone().unwrap_or_default();
     let claim =
@@ -162,7 +162,7 @@ pub(super) fn facts(known: &NodeData) -> Markup {
     }
 }
 
-fn structure(title: &str, structure: Option<&prost_types::Struct>) -> Markup {
+fn structure(title: &str, structure: Option<&prost_types::Struct>) -> Html {
     let fields = structure.map(|structure| &structure.fields).filter(|fields| !fields.is_empty());
     html! {
         @if let Some(fields) = fields {
@@ -198,7 +198,7 @@ fn value_text(value: &prost_types::Value) -> String {
     }
 }
 
-fn deployment(deployment: &v1::Deployment) -> Markup {
+fn deployment(deployment: &v1::Deployment) -> Html {
     let spec = deployment.spec.clone().unwrap_or_default();
     let image = spec.image.unwrap_or_default();
     let hints: Vec<_> =
@@ -235,7 +235,7 @@ fn deployment(deployment: &v1::Deployment) -> Markup {
     }
 }
 
-fn write(write: &v1::WriteReport) -> Markup {
+fn write(write: &v1::WriteReport) -> Html {
     let took = write.duration.and_then(|took| std::time::Duration::try_from(took).ok());
     let refused = write.refused_chunks;
     html! {
@@ -252,7 +252,7 @@ fn write(write: &v1::WriteReport) -> Markup {
     }
 }
 
-fn inventory(inventory: &v1::Inventory) -> Markup {
+fn inventory(inventory: &v1::Inventory) -> Html {
     let cpu =
         format!("{} × {} {}", inventory.cpu_count, inventory.cpu_architecture, inventory.cpu_model);
     let system =
@@ -300,7 +300,7 @@ fn inventory(inventory: &v1::Inventory) -> Markup {
 }
 
 /// A summary of the node, for its forms.
-pub(super) fn short(known: &NodeData) -> Markup {
+pub(super) fn short(known: &NodeData) -> Html {
     let (metadata, status) = (known.metadata(), known.status());
     html! {
         p { b { (known.label()) } " " (layout::state_chip(&status.provision_state)) " " span.note { code { (metadata.id) } } }

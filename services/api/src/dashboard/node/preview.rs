@@ -8,7 +8,7 @@ use bessemer_proto::v1;
 use bessemer_wire::preview::{DISK_COLUMNS, disk_rows, summary};
 use bessemer_wire::redact;
 use futures::{StreamExt, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::act::{order, with_form_labels};
 use super::form::Fields;
@@ -22,7 +22,7 @@ const AT_ONCE: usize = 64;
 const FACTS_OF_NO_NODE: &str = "none";
 
 /// For the actions whose fields change the preview.
-pub(super) fn button(action: Action) -> Markup {
+pub(super) fn button(action: Action) -> Html {
     let has_fields = matches!(
         action,
         Action::ProvideAndDeploy | Action::Provision(Verb::Deploy | Verb::Rebuild | Verb::Service)
@@ -38,7 +38,7 @@ pub(super) async fn section(
     action: Action,
     values: &Fields,
     offers_disks: bool,
-) -> Markup {
+) -> Html {
     let one = |node| async move {
         (node, Box::pin(preview(api, who, node, action, values.clone())).await)
     };
@@ -133,7 +133,7 @@ fn hint(disk: &v1::Disk, preview: &v1::OrderPreview) -> String {
 }
 
 /// `choice` is the chosen root disk, if one can be chosen.
-fn details(preview: &v1::OrderPreview, choice: Option<&str>) -> Markup {
+fn details(preview: &v1::OrderPreview, choice: Option<&str>) -> Html {
     let radio = |row: &v1::DiskFate, chosen: &str| {
         let disk = row.disk.clone().unwrap_or_default();
         let value = hint(&disk, preview);

@@ -6,7 +6,7 @@ use bessemer_domain::State;
 use bessemer_domain::bmc::PowerTarget;
 use bessemer_domain::node::{Node, ProvisionState, Verb};
 use bessemer_domain::order::operation::{Ending, Operation, OperationKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::many::NODES_MAX;
 use super::verb::Action;
@@ -90,7 +90,7 @@ pub(super) fn provides(state: &State, node: &Node) -> bool {
 }
 
 /// A button for each action that the nodes need. It leads to the usual confirmation.
-pub(in crate::dashboard) fn buttons(state: &State, nodes: &[&Node]) -> Markup {
+pub(in crate::dashboard) fn buttons(state: &State, nodes: &[&Node]) -> Html {
     let mut by_action = BTreeMap::<_, Vec<_>>::new();
     for node in nodes {
         let Some(action) = action(state, node) else { continue };

@@ -33,7 +33,7 @@ impl Action {
     /// Its name in URLs.
     pub(super) const fn name(self) -> &'static str {
         match self {
-            Self::Provision(verb) => verb.as_str(),
+            Self::Provision(verb) => verb.into_str(),
             Self::ProvideAndDeploy => "provide-and-deploy",
             Self::Delete => "delete",
             Self::PowerOn => "power-on",

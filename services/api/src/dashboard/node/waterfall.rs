@@ -5,7 +5,7 @@ use std::time::Duration;
 use bessemer_domain::node::ProvisionState;
 use bessemer_domain::{Event, Timestamp};
 use bessemer_wire::quantity;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::history::Read;
 use crate::dashboard::phase::Phase;
@@ -31,7 +31,7 @@ struct Plan {
     steps: Vec<Bar>,
 }
 
-pub(super) fn waterfall(events: &[Read<'_>]) -> Markup {
+pub(super) fn waterfall(events: &[Read<'_>]) -> Html {
     let Some(plan) = Plan::last(events) else { return html! {} };
     let bars = || plan.states.iter().chain(&plan.steps);
     let Some(from) = bars().map(|bar| bar.from).min() else { return html! {} };
@@ -127,7 +127,7 @@ fn end(bars: &mut [Bar], at: Timestamp, outcome: Option<(&'static str, Option<St
 }
 
 fn class(state: ProvisionState) -> &'static str {
-    Phase::of(state).name()
+    Phase::of(state).into_str()
 }
 
 /// Maps times to horizontal positions.
@@ -142,7 +142,7 @@ impl Scale {
         at.since(self.from).as_secs_f64() / whole.as_secs_f64() * 100.0
     }
 
-    fn line(&self, bar: &Bar, kind: &str) -> Markup {
+    fn line(&self, bar: &Bar, kind: &str) -> Html {
         let (from, to) = (self.place(bar.from), self.place(bar.to.unwrap_or(self.to)));
         // A minimum width keeps instantaneous steps visible.
         let width = (to - from).max(0.4);

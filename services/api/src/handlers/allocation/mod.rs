@@ -182,7 +182,7 @@ impl Api {
             .filter(|it| project::sees_allocation(project, &state, it))
             .filter(|it| is(&request.resource_class, &it.spec.resource_class))
             .filter(|it| is(&request.owner, &it.spec.owner))
-            .filter(|it| is(&request.state, it.outcome.as_str()))
+            .filter(|it| is(&request.state, it.outcome.into_str()))
             .map(|it| (it.id.as_uuid(), allocation::with_details(&state, it)));
         let (allocations, next_page_token, revision) =
             page::fill_at(&state, &request.page_token, allocations, size);

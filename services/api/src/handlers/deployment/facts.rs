@@ -98,7 +98,7 @@ impl Api {
             access: self.source_access(project),
             pull_secret: registry_login(self.keys.as_ref(), node, &image.source)
                 .unwrap_or_default(),
-            architecture: node.architecture().unwrap_or(Architecture::Amd64).as_str().to_owned(),
+            architecture: node.architecture().unwrap_or(Architecture::Amd64).into_str().to_owned(),
             ..Default::default()
         };
         Ok(self.image_caches().describe(&request).await?.is_container)
@@ -227,9 +227,9 @@ impl Api {
         if enabled.contains(&interface) {
             return Ok(());
         }
-        let names = Vec::from_iter(enabled.iter().map(|it| it.as_str())).join(", ");
+        let names = Vec::from_iter(enabled.iter().map(|it| it.into_str())).join(", ");
         let reason = format!("is not among the enabled_deploy_interfaces of the site: {names}");
-        Err(Invalid::new(field, interface.as_str(), reason))
+        Err(Invalid::new(field, interface.into_str(), reason))
     }
 }
 

@@ -222,7 +222,7 @@ impl ExaminedSite<'_> {
             self.site().rotations.iter().filter(|(_, it)| it.phase != Phase::Complete)
         {
             subject.warn(
-                format!("the rotation of `{}` has not ended", credential.as_str()),
+                format!("the rotation of `{}` has not ended", credential.into_str()),
                 "if this persists, start it again",
             );
         }

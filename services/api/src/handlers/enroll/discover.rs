@@ -81,7 +81,7 @@ impl Api {
         let group = request.conductor_group.to_lowercase();
         let reason = "has no online conductor that can read a Redfish BMC";
         let invalid = RequestError::from(Invalid::new("conductor_group", &group, reason));
-        let redfish = HardwareType::Redfish.as_str();
+        let redfish = HardwareType::Redfish.into_str();
         let able: Vec<_> = state.conductors().filter(|it| it.drives(&group, redfish)).collect();
         let mut result =
             Err(if able.is_empty() { invalid } else { invalid.because(Cause::ConductorOffline) });

@@ -54,7 +54,7 @@ pub(crate) fn described(
     };
     if interface == DeployInterface::Fake {
         return Ok(v1::DeploymentSpec {
-            deploy_interface: interface.as_str().to_owned(),
+            deploy_interface: interface.into_str().to_owned(),
             ..v1::DeploymentSpec::default()
         });
     }
@@ -90,7 +90,7 @@ pub(crate) fn described(
     Ok(v1::DeploymentSpec {
         traits: texts("instance_info.traits", info.0.get("traits").unwrap_or(&Value::Null))?,
         image,
-        deploy_interface: interface.as_str().to_owned(),
+        deploy_interface: interface.into_str().to_owned(),
         image_download_source: download_source(node)?,
         config_drive,
         root_device: if boots_ramdisk { BTreeMap::new() } else { root_device(node)? },
@@ -157,7 +157,7 @@ pub(crate) fn of_adoption(
         DeployInterface::CustomAgent
     };
     Ok(v1::DeploymentSpec {
-        deploy_interface: interface.as_str().to_owned(),
+        deploy_interface: interface.into_str().to_owned(),
         ..v1::DeploymentSpec::default()
     })
 }
@@ -209,7 +209,7 @@ fn image(info: &Info<'_>, interface: DeployInterface) -> Result<Option<v1::Image
     // As in Ironic, an image with its own kernel and ramdisk is a partition image.
     let has_kernel = info.has("kernel") || info.has("ramdisk");
     if !installs && image_type.is_empty() && has_kernel && glance_image(&source).is_none() {
-        ImageType::Partition.as_str().clone_into(&mut image_type);
+        ImageType::Partition.into_str().clone_into(&mut image_type);
     }
     let mut checksum = info.text("image_checksum")?;
     let os_hash_algo = info.text("image_os_hash_algo")?;

@@ -118,7 +118,7 @@ impl Api {
             .extend(comparison.unknown.into_iter().chain(comparison.sealed).map(str::to_owned));
         let is_adopted = state.system(node).is_some_and(|it| it.is_adopted);
         let verdict = Verdict::of(&response.different, &response.unknown, is_adopted, policy);
-        verdict.as_str().clone_into(&mut response.verdict);
+        verdict.into_str().clone_into(&mut response.verdict);
         Ok(response)
     }
 

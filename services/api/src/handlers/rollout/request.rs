@@ -176,7 +176,7 @@ fn has_network_data(spec: &DeploymentSpec) -> bool {
 fn interface_of(state: &State, nodes: &[NodeId]) -> Result<Option<DeployInterface>, RequestError> {
     let known = nodes.iter().filter_map(|id| state.node(*id));
     let found: BTreeMap<_, _> = known
-        .map(|node| Ok((node.spec.instance_deploy_interface()?.as_str(), node)))
+        .map(|node| Ok((node.spec.instance_deploy_interface()?.into_str(), node)))
         .collect::<Result<_, Invalid>>()?;
     let mut found = found.into_iter();
     let (first, second) = (found.next(), found.next());

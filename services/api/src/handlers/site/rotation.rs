@@ -63,13 +63,13 @@ impl Api {
         let mut id = format!("k{:012x}", caller.command_id.as_uuid().as_u128() % (1 << 48));
         // One command can set several secrets, and hosts tell rotations apart by their ids.
         if credential > Credential::NatsLogin {
-            id = format!("{id}-{}", credential.as_str());
+            id = format!("{id}-{}", credential.into_str());
         }
         let site = self.latest_site().await?;
         if site.rotations.get(&credential).is_none_or(|current| current.id != id) {
             let drafter = self.check_rotation(&site, credential).await?;
             let draft = message!(v1::CredentialValue {
-                credential: credential.as_str().to_owned(),
+                credential: credential.into_str().to_owned(),
                 rotation_id: id.clone(),
                 value
             });
@@ -135,7 +135,7 @@ impl Api {
         })?;
         let required = self.required_hosts(site, credential).await;
         let change =
-            message!(v1::CheckChangeRequest { credential: credential.as_str().to_owned() });
+            message!(v1::CheckChangeRequest { credential: credential.into_str().to_owned() });
         let mut objections: BTreeMap<_, _> =
             hosts::objections(&self.transport, site, change).await.into_iter().collect();
         for id in required {
@@ -190,7 +190,7 @@ impl Api {
                     progress.confirmed.push(id)
                 }
                 status if required.contains(&id) => {
-                    let error = status.and_then(|mut it| it.errors.remove(credential.as_str()));
+                    let error = status.and_then(|mut it| it.errors.remove(credential.into_str()));
                     progress.waits_for =
                         Some(format!("host {id} {}", error.unwrap_or(host.message)));
                 }

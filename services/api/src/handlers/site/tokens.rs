@@ -94,7 +94,7 @@ impl Api {
     /// The tokens in this member's token file, by hash.
     pub(crate) fn file_tokens(&self) -> BTreeMap<String, Grant> {
         let grant = |TokenEntry { identity, expires_unix_seconds, .. }| {
-            let (role, name) = (identity.role.as_str(), identity.name.as_str());
+            let (role, name) = (identity.role.into_str(), identity.name.as_str());
             message!(Grant {
                 name: name.to_owned(),
                 role: role.to_owned(),

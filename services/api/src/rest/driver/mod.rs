@@ -168,17 +168,17 @@ fn shown(
             .config
             .enabled_deploy_interfaces
             .iter()
-            .map(|it| it.as_str())
-            .filter(|name| *name != "fake" || driver == HardwareType::Fake.as_str());
-        shown["default_deploy_interface"] = if driver == HardwareType::Fake.as_str() {
+            .map(|it| it.into_str())
+            .filter(|name| *name != "fake" || driver == HardwareType::Fake.into_str());
+        shown["default_deploy_interface"] = if driver == HardwareType::Fake.into_str() {
             "fake"
         } else {
-            rest.api.setting(settings::DEFAULT_DEPLOY_INTERFACE).unwrap_or_default().as_str()
+            rest.api.setting(settings::DEFAULT_DEPLOY_INTERFACE).unwrap_or_default().into_str()
         }
         .into();
         shown["enabled_deploy_interfaces"] = deploy.collect();
-        let boot = BootInterface::supported_by(driver).iter().map(|it| it.as_str());
-        shown["default_boot_interface"] = BootInterface::default_of(driver).as_str().into();
+        let boot = BootInterface::supported_by(driver).iter().map(|it| it.into_str());
+        shown["default_boot_interface"] = BootInterface::default_of(driver).into_str().into();
         shown["enabled_boot_interfaces"] = boot.collect();
         for (field, _) in KINDS.iter().filter(|(_, since)| *since <= asked.version.0) {
             let names: Vec<_> = implementations(driver, kind(field)).collect();

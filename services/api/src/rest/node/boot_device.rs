@@ -66,7 +66,7 @@ pub(in crate::rest) async fn set(
         let message = format!("boot_device `{wanted}` is not one of: pxe, disk, bios");
         return Err(Fault::bad_request(message));
     };
-    let boot_device = device.as_str().to_owned();
+    let boot_device = device.into_str().to_owned();
     let spec = v1::NodeSpec { boot_device, boot_device_persistent, ..v1::NodeSpec::default() };
     set_field(
         &rest,

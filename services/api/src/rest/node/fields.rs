@@ -1,10 +1,9 @@
 //! A node's fields: name, first microversion and accessor.
 
 use bessemer_domain::bmc::{PowerState, PowerTarget};
-use bessemer_domain::boot::BootMode;
 use bessemer_domain::deployment::{INJECTED_FILES, change_private_map};
 use bessemer_domain::model::JsonMap;
-use bessemer_domain::node::{Fault, Node, ProvisionState};
+use bessemer_domain::node::{Node, ProvisionState};
 use bessemer_domain::plan::{PlanKind, StepStatus};
 use bessemer_domain::{State, Timestamp};
 use bessemer_runtime::text::legacy;
@@ -91,7 +90,7 @@ const FIELDS: &[F] = &[
     F::new("retired", 61, |node, _| node.spec.retired.is_some().into()),
     F::new("retired_reason", 61, |node, _| reason(node.spec.retired.as_deref())),
     F::new("automated_clean", 47, |node, _| node.spec.automated_clean.into()),
-    F::new("deploy_interface", 31, |node, _| deploy_interface(node).as_str().into()),
+    F::new("deploy_interface", 31, |node, _| deploy_interface(node).into_str().into()),
     F::new("bios_interface", 40, |node, _| interface(node, "bios_interface")),
     F::new("boot_interface", 31, |node, _| node.spec.boot_interface_name().into()),
     F::new("console_interface", 31, |node, _| interface(node, "console_interface")),
@@ -116,13 +115,13 @@ const FIELDS: &[F] = &[
     F::new("updated_at", 1, |node, _| (node.version > 1).then_some(node.updated_at).into()),
     F::new("instance_name", 104, |node, _| text(&node.spec.instance_name)),
     F::new("network_data", 66, |node, _| FieldValue::Object(&node.spec.network_data)).unsortable(),
-    F::new("boot_mode", 75, |node, _| node.machine.boot_mode.map(BootMode::as_str).into()),
+    F::new("boot_mode", 75, |node, _| node.machine.boot_mode.map(|it| it.into_str()).into()),
     F::new("secure_boot", 75, |node, _| {
         node.machine.secure_boot.map_or(FieldValue::Nothing, FieldValue::from)
     }),
     F::new("disable_power_off", 95, |node, _| node.spec.disable_power_off.into()),
     F::new("health", 109, |node, _| {
-        node.health().map_or(FieldValue::Nothing, |health| FieldValue::Text(health.as_str()))
+        node.health().map_or(FieldValue::Nothing, |health| FieldValue::Text(health.into_str()))
     }),
     F::new("console_enabled", 1, |node, _| node.spec.console_enabled.into()),
     // Links to subresources.
@@ -147,7 +146,7 @@ fn last_error(node: &Node) -> FieldValue<'_> {
 /// In Ironic a fault exists only during maintenance: clients end that, and wait for the fault to
 /// clear.
 pub(super) fn fault(node: &Node) -> Option<&'static str> {
-    node.maintenance.as_ref()?.fault.map(Fault::as_str)
+    node.maintenance.as_ref()?.fault.map(|it| it.into_str())
 }
 
 fn reason(reason: Option<&str>) -> FieldValue<'_> {
@@ -167,8 +166,8 @@ fn interface<'a>(node: &'a Node, field: &str) -> FieldValue<'a> {
 pub(super) fn provision_state(state: ProvisionState, version: u16) -> FieldValue<'static> {
     match state {
         ProvisionState::Available if version < 2 => FieldValue::Nothing,
-        ProvisionState::InspectWait if version < 39 => ProvisionState::Inspecting.as_str().into(),
-        state => state.as_str().into(),
+        ProvisionState::InspectWait if version < 39 => ProvisionState::Inspecting.into_str().into(),
+        state => state.into_str().into(),
     }
 }
 

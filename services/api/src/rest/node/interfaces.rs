@@ -24,7 +24,7 @@ pub(in crate::rest) fn hardware_type(driver: &str) -> &str {
 
 /// A hardware type as the core calls it.
 pub(in crate::rest) fn driver(hardware_type: &str) -> &str {
-    HardwareType::named_in_ironic(hardware_type).map_or(hardware_type, |it| it.as_str())
+    HardwareType::named_in_ironic(hardware_type).map_or(hardware_type, |it| it.into_str())
 }
 
 /// The kind of interface that a field such as `inspect_interface` selects.

@@ -42,7 +42,7 @@ pub(in crate::rest) async fn show(
     let pxe_interface = interfaces.values().find(|it| it["pxe_enabled"] == true);
     let mut shown = inventory_json(inventory);
     shown["boot"] = json!({
-        "current_boot_mode": node.machine.boot_mode.map(|mode| mode.as_str()),
+        "current_boot_mode": node.machine.boot_mode.map(|mode| mode.into_str()),
         "pxe_interface": pxe_interface.map(|it| &it["mac_address"]),
     });
     shown["disks"].as_array_mut().into_iter().flatten().for_each(add_wwn_extension);

@@ -54,7 +54,7 @@ pub(in crate::rest) async fn indicators(
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     management(&rest, &asked, &node).await?;
-    let states: Vec<_> = IndicatorState::VARIANTS.iter().map(|state| state.as_str()).collect();
+    let states: Vec<_> = IndicatorState::VARIANTS.iter().map(|state| state.into_str()).collect();
     let path = format!("nodes/{node}/management/indicators/{INDICATOR}");
     let indicator = json!({
         "name": INDICATOR, "component": "system", "readonly": false, "states": states,
@@ -78,7 +78,7 @@ pub(in crate::rest) async fn indicator(
         | ManagementChange::BootMode(_)
         | ManagementChange::SecureBoot(_) => None,
     });
-    let state = asked_for.or(management.indicator).map_or("unknown", IndicatorState::as_str);
+    let state = asked_for.or(management.indicator).map_or("unknown", |it| it.into_str());
     Ok(answer::ok(&json!({ "state": state })))
 }
 

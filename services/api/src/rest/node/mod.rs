@@ -204,7 +204,7 @@ pub(super) async fn create(
     // A client that merely forgot the version header must not skip the cleaning of a real machine.
     let skips_enroll = asked.version.0 < ENROLL_SINCE
         && asked.project().is_none()
-        && (draft.spec.driver == HardwareType::Fake.as_str()
+        && (draft.spec.driver == HardwareType::Fake.into_str()
             || Microversion::named(&headers).is_some());
     let instance =
         Association::between(&Value::Null, fields.get("instance_uuid").unwrap_or(&Value::Null))?;
@@ -272,7 +272,7 @@ pub(super) async fn update(
     let driver =
         interfaces::driver(before.get("driver").and_then(Value::as_str).unwrap_or_default())
             .to_owned();
-    let was_fake = driver == HardwareType::Fake.as_str();
+    let was_fake = driver == HardwareType::Fake.into_str();
     let mut change = patch::apply(before, &patch, asked.version)?;
     if change.changes("spec.driver") && resets {
         change.reset_interfaces(&patch);

@@ -57,7 +57,7 @@ pub(super) fn formed(node: &Node) -> Value {
     let disk = |array: &RaidArray| {
         json!({
             "size_gb": array.size_bytes >> 30,
-            "raid_level": array.raid_level.as_str(),
+            "raid_level": array.raid_level.into_str(),
             "controller": "software",
             "name": array.device,
             "physical_disks": array.disks,

@@ -121,7 +121,7 @@ impl Draft {
                 if let Some((alias, boot)) =
                     BOOT_ALIASES.iter().find(|(alias, _)| *alias == spec.boot_interface)
                 {
-                    boot.as_str().clone_into(&mut spec.boot_interface);
+                    boot.into_str().clone_into(&mut spec.boot_interface);
                     spec.interfaces.insert("boot".to_owned(), (*alias).to_owned());
                 }
             }

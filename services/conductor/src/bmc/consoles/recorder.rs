@@ -1,6 +1,5 @@
 //! Keeps a console open while it has a log and no person uses it.
 
-use std::collections::HashSet;
 use std::collections::hash_map::Entry;
 use std::pin::pin;
 use std::time::{Duration, Instant};

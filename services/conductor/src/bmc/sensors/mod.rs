@@ -192,7 +192,7 @@ pub(crate) const fn recorded(health: Health) -> MachineHealth {
 
 fn to_proto(report: HealthReport) -> NodeHealth {
     let name =
-        |health: Option<Health>| health.map_or("", |health| recorded(health).as_str()).to_owned();
+        |health: Option<Health>| health.map_or("", |health| recorded(health).into_str()).to_owned();
     let sensors = report.sensors.into_iter().map(|it| SensorReading {
         name: it.name,
         value: it.value,

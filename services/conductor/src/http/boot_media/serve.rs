@@ -99,7 +99,8 @@ impl Server {
         if token == secrets.agent_token() {
             let plan =
                 node.plan.as_ref().filter(|_| node.expects_agent() || node.agent.is_some())?;
-            let (_, source) = Part::of_agent(node).into_iter().find(|it| it.0.name() == name)?;
+            let (_, source) =
+                Part::of_agent(node).into_iter().find(|it| it.0.into_str() == name)?;
             return Some(Boot::of_agent(plan.id, source));
         }
         let deployment = node
@@ -109,7 +110,7 @@ impl Server {
         Some(Boot::of_instance(
             node,
             deployment,
-            served.into_iter().find(|part| part.name() == name)?,
+            served.into_iter().find(|part| part.into_str() == name)?,
             source_access.clone(),
         ))
     }

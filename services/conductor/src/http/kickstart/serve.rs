@@ -154,7 +154,7 @@ impl KickstartServer {
         {
             return Ok(());
         }
-        tracing::info!(node.id = %node.id, status = said.agent_status.as_str(), message, "installer says");
+        tracing::info!(node.id = %node.id, status = said.agent_status.into_str(), message, "installer says");
         self.report(&node, &said.agent_token, said.agent_status, message).await?;
         self.tokens.lock().remove(&node.id);
         Ok(())

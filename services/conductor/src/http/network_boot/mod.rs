@@ -210,7 +210,7 @@ fn with_served_files(node: &Node, secrets: &UrlSecrets, url: &str) -> JsonMap {
     let mut info = node.spec.driver_info.clone();
     for (part, _) in Part::of_agent(node) {
         info.insert(
-            format!("deploy_{}", part.name()),
+            format!("deploy_{}", part.into_str()),
             part.agent_url(url, node.id, secrets).into(),
         );
     }

@@ -124,7 +124,7 @@ impl DeployRamdisk {
     ) -> Result<String, RamdiskError> {
         let architecture = reported.or_else(|| node.architecture());
         let missing =
-            || RamdiskError::Architecture { name: architecture.map_or("", Architecture::as_str) };
+            || RamdiskError::Architecture { name: architecture.map_or("", |it| it.into_str()) };
         let prefix = self.prefix_of(architecture).ok_or_else(missing)?;
         let deploys = node.current_step().is_some_and(|(plan, ..)| plan.kind == PlanKind::Deploy);
         let deployed =
@@ -185,7 +185,7 @@ impl DeployRamdisk {
 /// The subdirectory with the ramdisk for an architecture. One from another builder does not state
 /// its own, and serves all.
 fn subdirectory(directory: &Path, architecture: Architecture) -> Option<String> {
-    let own = format!("{}/", architecture.as_str());
+    let own = format!("{}/", architecture.into_str());
     if directory.join(&own).join(RAMDISK).is_file() {
         return Some(own);
     }

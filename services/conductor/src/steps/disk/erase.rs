@@ -45,7 +45,7 @@ pub(crate) async fn devices(
     let policy = context.cluster.replica.look(|state| state.erase_policy(&node))?;
     let task = EraseDevicesTask {
         disk_policy: None,
-        minimum_level: policy.minimum_level.map_or("", Level::as_str).to_owned(),
+        minimum_level: policy.minimum_level.map_or("", |it| it.into_str()).to_owned(),
         skip_read_only: policy.skip_read_only,
         ignored_controllers: policy.ignored_controllers,
         clears_tpm: read(context, job, bessemer_domain::State::erasure_changes_tenant)?,

@@ -117,7 +117,7 @@ impl Group<'_> {
                 };
                 let is_listed = await_version(job, bmc, target, timeout).await?;
                 let image = Progress { role: target.role, written, is_listed, is_bmc_restarted };
-                names.push(rules.activation(image).as_str().to_owned());
+                names.push(rules.activation(image).into_str().to_owned());
             }
             Ok(names)
         };

@@ -62,7 +62,8 @@ pub(super) async fn write(
             checkpoint::mark(context, job, &name("confirmed")).await?;
         }
         if let Some(demand) = written.demand {
-            checkpoint::record(context, job, &name("demand"), vec![demand.as_str().into()]).await?;
+            checkpoint::record(context, job, &name("demand"), vec![demand.into_str().into()])
+                .await?;
         }
         if written.is_unobserved {
             await_version(job, bmc, target, UNOBSERVED_TIMEOUT).await?;
@@ -81,7 +82,7 @@ pub(super) async fn write(
         demand: Activation::VARIANTS
             .iter()
             .copied()
-            .find(|it| demand.iter().any(|name| name == it.as_str())),
+            .find(|it| demand.iter().any(|name| name == it.into_str())),
     })
 }
 

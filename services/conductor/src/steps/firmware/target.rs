@@ -66,7 +66,7 @@ pub(super) async fn needed<'a>(
     // A BMC may hide a component while it writes that, and a successor must form the same groups.
     let role = |it: &FirmwareImage| {
         let listed = found.select(&it.component).first().map(|it| it.role);
-        listed.unwrap_or_else(|| Role::named(&it.component)).as_str().to_owned()
+        listed.unwrap_or_else(|| Role::named(&it.component)).into_str().to_owned()
     };
     let roles = async { Ok(images.iter().map(role).collect()) };
     let roles = checkpoint::remember(context, job, "roles", roles).await?;

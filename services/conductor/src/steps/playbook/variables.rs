@@ -109,10 +109,11 @@ async fn image(
         let source = raw_source(context, job, spec).await?;
         // The machine may reach a server that the conductor cannot.
         let start = origin::peek(&source.url).await.ok();
-        let detected = || Some(format::probe(&start.as_ref()?.content).check(None).ok()?.name());
+        let detected =
+            || Some(format::probe(&start.as_ref()?.content).check(None).ok()?.into_str());
         json!({
             "url": source.url,
-            "disk_format": given.disk_format.map(|it| it.as_str()).or_else(detected),
+            "disk_format": given.disk_format.map(|it| it.into_str()).or_else(detected),
             "checksum": format!("{}:{}", source.hash_algo, source.hash_value),
             "size_bytes": start.as_ref().and_then(|it| it.size_bytes),
             "validate_certs": "yes",
@@ -135,7 +136,7 @@ async fn image(
 fn partition_info(layout: &PartitionLayout, is_gpt: bool, has_config_drive: bool) -> Value {
     let mut info = json!({"label": if is_gpt { "gpt" } else { "msdos" }});
     if let Some(ephemeral) = &layout.ephemeral {
-        info["ephemeral_format"] = ephemeral.format.as_str().into();
+        info["ephemeral_format"] = ephemeral.format.into_str().into();
         info["preserve_ephemeral"] = if ephemeral.preserve { "yes" } else { "no" }.into();
     }
     let sizes_mib = [

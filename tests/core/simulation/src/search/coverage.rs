@@ -91,7 +91,7 @@ impl Coverage {
     #[must_use]
     pub fn unreached(&self) -> Vec<(&'static str, Vec<String>)> {
         let kinds = generate::KINDS.iter().map(|it| it.0).filter(|it| !self.kinds.contains(it));
-        let roles = Role::VARIANTS.iter().filter(|it| !self.roles.contains(it));
+        let roles = Role::ALL.iter().filter(|it| !self.roles.contains(it));
         let events = Event::VARIANTS
             .iter()
             .filter(|it| !WITHOUT_COMMAND.contains(it) && !self.events.contains(*it));

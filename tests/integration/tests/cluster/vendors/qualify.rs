@@ -309,7 +309,8 @@ async fn archive_has_every_request_and_no_planted_identifier() {
 
 #[test]
 fn archive_of_0_3_opens() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../release/compat/frozen/37c133d1/qualify.tar.gz");
+    let file =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../release/compat/frozen/37c133d1/qualify.tar.gz");
     let archive = Archive::open(file.as_ref()).unwrap();
     assert!(!archive.requests.is_empty());
     assert!(Recorded::new(archive.tree).system.starts_with("/redfish/v1/Systems/"));

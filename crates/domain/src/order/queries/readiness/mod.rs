@@ -76,7 +76,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
             ramdisks.lacks_amd64
         }
     {
-        let name = architecture.as_str();
+        let name = architecture.into_str();
         let message = format!(
             "there is no deploy ramdisk for {name}: build one with `deploy/ramdisk/build --arch {name} --output RAMDISK_DIR/{name}`, and \
              restart the conductors"

@@ -103,7 +103,7 @@ impl Facts {
 
 /// Drops the root size that Nova sends with a whole-disk image, and refuses any other size.
 fn fit_partitions(input: &mut DeploymentInput) -> Result<(), Invalid> {
-    if input.image().is_some_and(|image| image.image_type == ImageType::Partition.as_str()) {
+    if input.image().is_some_and(|image| image.image_type == ImageType::Partition.into_str()) {
         return Ok(());
     }
     let layout = input.partitions.take().unwrap_or_default();
