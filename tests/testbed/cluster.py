@@ -19,7 +19,7 @@ from typing import Any
 
 from . import web
 from .checks import TIMEOUT, check
-from .processes import Processes, adopt_orphans, kill_descendants, output
+from .processes import Process, Processes, adopt_orphans, kill_descendants, output
 from .toml import toml_document
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -72,7 +72,7 @@ class Cluster(Processes):
         self._tls = self._create_pki() if tls else None
         if tls:
             self._create_keys()
-        self.client_env["BESSEMER_API"] = ",".join(map(self.url, self.members))
+        self.client_env["BESSEMER_API"] = ",".join(self.member_urls())
         self.rest_url = self.url(f"{self.members[0]}/http")
 
     def port(self, listener: str) -> int:
@@ -86,6 +86,13 @@ class Cluster(Processes):
 
     def url(self, listener: str) -> str:
         return f"{'https' if self._tls else 'http'}://{self.address(listener)}"
+
+    def member_urls(self) -> list[str]:
+        return list(map(self.url, self.members))
+
+    def process(self, server: str) -> Process:
+        """Returns the process of a server that has been started, and has not been stopped."""
+        return self._servers[server]
 
     def machine(self, node_id: str) -> Path:
         """Returns the directory of a node's simulated machine."""
@@ -128,11 +135,11 @@ class Cluster(Processes):
         self._launch(service, programs)
         self._wait_for(service)
 
-    def start_dev(self) -> None:
+    def start_dev(self, *more_options: str) -> None:
         """Starts `bessemer dev` in place of the separate services."""
         options = [f"--listen={self.address('api')}", f"--rest={self.address('api/http')}"]
         options += [f"--dashboard={self.address('dashboard')}", f"--data={self.dir}/dev"]
-        self.serve("dev", [self.programs / "bessemer", "dev", *options])
+        self.serve("dev", [self.programs / "bessemer", "dev", *options, *more_options])
         self.wait_until(lambda: "is up" in self.log("dev"), "bessemer dev to start")
 
     def init(self, *options: object, name: str = "site", address: str = SITE_ADDRESS) -> Path:
@@ -157,6 +164,18 @@ class Cluster(Processes):
             config.write(f'agent_program = "{self.programs}/bessemer-agent"\n')
         self.start_host()
         self.wait_until(lambda: any(it.get("online") for it in self.json("conductor", "list")), "the conductor")
+
+    def leader(self) -> str:
+        """Waits until there is a leader, and returns that member."""
+        leader_id = 0
+
+        def is_elected() -> int:
+            nonlocal leader_id
+            leader_id = int(self.json("cluster", "status")["status"].get("leader_id", 0))
+            return leader_id
+
+        self.wait_until(is_elected, "a leader")
+        return self.members[leader_id - 1]
 
     def is_online(self, conductor: str) -> bool:
         online = [each["id"] for each in self.json("conductor", "list") if each.get("online")]
@@ -216,12 +235,12 @@ class Cluster(Processes):
         shared: dict[str, object] = {"listen": listen, "image_caches": [self.url(CACHE)]}
         if service in self.conductors:
             fake = {"machines_dir": str(self.dir / "machines"), "agent_program": str(self.programs / "bessemer-agent")}
-            return shared | {"id": service, "api_urls": list(map(self.url, self.members)), "fake": fake}
+            return shared | {"id": service, "api_urls": self.member_urls(), "fake": fake}
         peers = [{"id": self.member_id(member), "address": self.address(member)} for member in self.members]
         return shared | {"member_id": self.member_id(service), "members": peers, "data_dir": data, "rest_listen": http}
 
     def _site_config(self, service: str) -> dict[str, object]:
-        """Follows services/host/src/plan/templates.rs and deploy/debian/units."""
+        """tests/cluster/test_fixture.py compares this with the files that `bessemer init` writes."""
         config: dict[str, object] = {"metrics_listen": self.address(f"{service}/metrics")}
         url_key = str(self.dir / "url-key")
         if service == CACHE:
