@@ -1,29 +1,14 @@
-"""Runs the same test against the blocking client and the asyncio client."""
+"""Lets the same test use the blocking client and the asyncio client."""
 
 import asyncio
 import inspect
 import threading
-import unittest
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from functools import cache, partial
 from typing import Any
 
-from bessemer import AsyncClient, Client
-
 # Bounds every wait that is expected to succeed.
 SECONDS = 90
-
-
-class ClientCase(unittest.TestCase):
-    """A subclass with `is_async = True` repeats its base's tests with the asyncio client."""
-
-    is_async = False
-
-    def connect(self, urls: Sequence[str], **options: Any) -> Any:
-        options.setdefault("limit_seconds", SECONDS)
-        client = Driven(AsyncClient(urls, **options)) if self.is_async else Client(urls, **options)
-        self.addCleanup(client.close)
-        return client
 
 
 class Driven:

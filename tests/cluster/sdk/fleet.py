@@ -1,65 +1,51 @@
-"""A real cluster with simulated machines, and images for them."""
+"""Credentials, images and simulated machines for the SDK's clients of a cluster."""
 
 import os
-import signal
 import struct
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 import grpc
-from tests.testbed.cluster import Cluster
-from tests.testbed.processes import kill
 
 from bessemer import Client
-from bessemer.v1.cluster_pb2 import GetStatusRequest
+from bessemer.v1.allocation_pb2 import Allocation
 from bessemer.v1.node_pb2 import CreateNodeRequest, Node, NodeSpec, NodeVerbRequest
+from tests.testbed.cluster import Cluster
 
 from .clients import SECONDS
 
 MIB = 1 << 20
 
 
-class Fleet(Cluster):
-    @property
-    def urls(self) -> list[str]:
-        return [self.url(member) for member in self.members]
+def credentials(cluster: Cluster) -> grpc.ChannelCredentials:
+    """An admin's certificate."""
+    files = [Path(cluster.client_env[f"BESSEMER_{it}_FILE"]).read_bytes() for it in ("CA", "KEY", "CERTIFICATE")]
+    return grpc.ssl_channel_credentials(*files)
 
-    @property
-    def credentials(self) -> grpc.ChannelCredentials:
-        """An admin's certificate."""
-        files = [Path(self.client_env[f"BESSEMER_{it}_FILE"]).read_bytes() for it in ("CA", "KEY", "CERTIFICATE")]
-        return grpc.ssl_channel_credentials(*files)
 
-    @property
-    def options(self) -> dict[str, Any]:
-        """The usual arguments of either client."""
-        return {"credentials": self.credentials, "timeout": SECONDS}
+def as_admin(cluster: Cluster) -> dict[str, Any]:
+    """The usual arguments of either client."""
+    return {"credentials": credentials(cluster), "timeout": SECONDS}
 
-    def leader(self, client: Client) -> str:
-        leader_id = 0
 
-        def is_elected() -> int:
-            nonlocal leader_id
-            leader_id = client.cluster.GetStatus(GetStatusRequest()).leader_id
-            return leader_id
+def leader_first(cluster: Cluster) -> list[str]:
+    leader = cluster.url(cluster.leader())
+    return sorted(cluster.member_urls(), key=lambda url: url != leader)
 
-        self.wait_until(is_elected, "a leader")
-        return self.members[leader_id - 1]
 
-    def kill(self, name: str) -> None:
-        kill(self._servers.pop(name))
+def by_id(allocations: Iterable[Allocation]) -> list[Allocation]:
+    return sorted(allocations, key=lambda it: it.metadata.id)
 
-    def freeze(self, name: str) -> None:
-        self._servers[name].send_signal(signal.SIGSTOP)
 
-    def image(self) -> Path:
-        """Writes a new bootable image of 4 MiB, with runs of zeros in the middle and at the end."""
-        partition = struct.pack("<B3xB3xII", 0x80, 0x83, 1, 4 * MIB // 512 - 1)
-        sector = b"\xeb\x63\x90".ljust(446, b"\0") + partition.ljust(64, b"\0") + b"\x55\xaa"
-        content = (sector + os.urandom(200_000)).ljust(2 * MIB, b"\0") + os.urandom(1000)
-        path = self.dir / f"disk {os.urandom(4).hex()}.raw"
-        path.write_bytes(content.ljust(4 * MIB, b"\0"))
-        return path
+def new_image(cluster: Cluster) -> Path:
+    """Writes a bootable image of 4 MiB, with runs of zeros in the middle and at the end."""
+    partition = struct.pack("<B3xB3xII", 0x80, 0x83, 1, 4 * MIB // 512 - 1)
+    sector = b"\xeb\x63\x90".ljust(446, b"\0") + partition.ljust(64, b"\0") + b"\x55\xaa"
+    content = (sector + os.urandom(200_000)).ljust(2 * MIB, b"\0") + os.urandom(1000)
+    path = cluster.dir / f"disk {os.urandom(4).hex()}.raw"
+    path.write_bytes(content.ljust(4 * MIB, b"\0"))
+    return path
 
 
 def available_node(client: Client, resource_class: str = "", **extra: str) -> Node:

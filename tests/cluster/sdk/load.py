@@ -9,19 +9,20 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Protocol
 
-from tests.testbed.checks import TIMEOUT, Failure, check
-
 from bessemer import Client, ClientClosed, Refused, Unreachable
 from bessemer.v1 import node_pb2 as pb
 from bessemer.v1.cluster_pb2 import GetStatusRequest
+from tests.testbed.checks import TIMEOUT, Failure, check
+from tests.testbed.cluster import Cluster
 
-from .fleet import Fleet, available_node
+from .fleet import available_node, credentials, new_image
 
 WRITES_PER_NODE = 25
 
 
-def connect(fleet: Fleet, first: int = 0) -> Client:
-    return Client(fleet.urls[first:] + fleet.urls[:first], credentials=fleet.credentials)
+def connect(cluster: Cluster, first: int = 0) -> Client:
+    urls = cluster.member_urls()
+    return Client(urls[first:] + urls[:first], credentials=credentials(cluster))
 
 
 class Worker(Protocol):
@@ -60,13 +61,13 @@ class Writer:
 class Deployer:
     """Deploys and undeploys one machine. The images alternate, so an old one on the disk fails the comparison."""
 
-    def __init__(self, fleet: Fleet, plugin_step: str = "") -> None:
+    def __init__(self, cluster: Cluster, plugin_step: str = "") -> None:
         self.completed = 0
-        with connect(fleet) as client:
+        with connect(cluster) as client:
             self.node: str = available_node(client).metadata.id
-            images = [(path, client.upload_if_needed(path)) for path in (fleet.image(), fleet.image())]
+            images = [(path, client.upload_if_needed(path)) for path in (new_image(cluster), new_image(cluster))]
         self._images = itertools.cycle(images)
-        self._disk = fleet.machine(self.node) / "disk.img"
+        self._disk = cluster.machine(self.node) / "disk.img"
         self._steps = [pb.RequestedStep(interface="deploy", step=plugin_step, priority=70)] if plugin_step else []
 
     def step(self, client: Client) -> None:
@@ -83,9 +84,9 @@ class Deployer:
 class Load:
     """Repeats each worker's step in a thread, with a client of its own, until the first error."""
 
-    def __init__(self, fleet: Fleet, workers: Sequence[Worker], pause_seconds: float) -> None:
-        self._fleet, self._workers, self._pause_seconds = fleet, workers, pause_seconds
-        self._clients = [connect(fleet, number % len(fleet.members)) for number in range(len(workers))]
+    def __init__(self, cluster: Cluster, workers: Sequence[Worker], pause_seconds: float) -> None:
+        self._cluster, self._workers, self._pause_seconds = cluster, workers, pause_seconds
+        self._clients = [connect(cluster, number % len(cluster.members)) for number in range(len(workers))]
         self._is_over = threading.Event()
         self._errors: list[str] = []
 
@@ -98,7 +99,7 @@ class Load:
         try:
             yield self
             self._is_over.set()
-            self._fleet.wait_until(lambda: not any(it.is_alive() for it in threads), "the clients' last steps")
+            self._cluster.wait_until(lambda: not any(it.is_alive() for it in threads), "the clients' last steps")
         finally:
             self.abandon()
             for thread in threads:
@@ -114,7 +115,7 @@ class Load:
     def await_progress(self, workers: Sequence[Worker] = (), steps: int = 2) -> None:
         """The first step to end may have started earlier, so two show that the site works now."""
         goals = [(it, it.completed + steps) for it in workers or self._workers]
-        self._fleet.wait_until(lambda: self._errors or all(it.completed >= goal for it, goal in goals), "progress")
+        self._cluster.wait_until(lambda: self._errors or all(it.completed >= goal for it, goal in goals), "progress")
         self._check()
 
     def _check(self) -> None:
@@ -131,31 +132,31 @@ class Load:
             self._errors.append(repr(error))
 
 
-def waits_for(fleet: Fleet, member: str) -> str:
+def waits_for(cluster: Cluster, member: str) -> str:
     """Returns what the member says that it waits for, which is nothing once it serves."""
     try:
-        with Client([fleet.url(member)], credentials=fleet.credentials, limit_seconds=0) as client:
+        with Client([cluster.url(member)], credentials=credentials(cluster), limit_seconds=0) as client:
             status = client.cluster.GetStatus(GetStatusRequest())
     except Unreachable:
         return "its start"
     return status.waits_for or ("" if status.leader_id else "a leader")
 
 
-def create(fleet: Fleet, name: str, command_id: str = "") -> str:
+def create(cluster: Cluster, name: str, command_id: str = "") -> str:
     """Returns the new node's id."""
     request = pb.CreateNodeRequest(command_id=command_id, name=name, spec=pb.NodeSpec(driver="fake"))
-    with connect(fleet) as client:
+    with connect(cluster) as client:
         return client.nodes.CreateNode(request).metadata.id
 
 
-def rename(fleet: Fleet, node: str, name: str, command_id: str = "") -> None:
+def rename(cluster: Cluster, node: str, name: str, command_id: str = "") -> None:
     request = pb.UpdateNodeRequest(command_id=command_id, node=node, name=name, update_mask={"paths": ["name"]})
-    with connect(fleet) as client:
+    with connect(cluster) as client:
         client.nodes.UpdateNode(request)
 
 
-def provide_in_vain(fleet: Fleet, node: str, command_id: str) -> None:
-    with connect(fleet) as client:
+def provide_in_vain(cluster: Cluster, node: str, command_id: str) -> None:
+    with connect(cluster) as client:
         try:
             client.nodes.SubmitOrder(pb.NodeOrder(command_id=command_id, provide=pb.NodeVerbRequest(node=node)))
         except Refused:
@@ -163,7 +164,7 @@ def provide_in_vain(fleet: Fleet, node: str, command_id: str) -> None:
     raise Failure(f"the order to provide {node} was accepted")
 
 
-def add_active_nodes(fleet: Fleet, count: int) -> None:
+def add_active_nodes(cluster: Cluster, count: int) -> None:
     """Enrolls, verifies, provides and deploys nodes without machines."""
     spec = pb.NodeSpec(driver="fake", automated_clean=False)
     deployment = pb.DeploymentSpec(deploy_interface="noop")
@@ -174,7 +175,7 @@ def add_active_nodes(fleet: Fleet, count: int) -> None:
         _carry_out(client, pb.NodeOrder(provide=pb.NodeVerbRequest(node=node)))
         _carry_out(client, pb.NodeOrder(deploy=pb.DeployNodeRequest(node=node, deployment=deployment)))
 
-    with ThreadPoolExecutor(32) as pool, connect(fleet) as client:
+    with ThreadPoolExecutor(32) as pool, connect(cluster) as client:
         list(pool.map(add, range(count)))
 
 

@@ -1,10 +1,10 @@
 """A scripted gRPC server, for failures that a real member cannot produce on demand."""
 
 import threading
-import unittest
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import partial
 from typing import Any
 
@@ -22,14 +22,14 @@ Step = Message | Callable[[Any], object]
 class MockMember(grpc.GenericRpcHandler):
     """Responds with UNIMPLEMENTED to every RPC without a script."""
 
-    def __init__(self, test: unittest.TestCase) -> None:
+    def __init__(self, owner: ExitStack) -> None:
         self.requests: dict[str, list[Message]] = defaultdict(list)
         self.metadata: list[dict[str, str]] = []
         self._scripts: dict[str, list[tuple[Step, ...]]] = defaultdict(list)
         server = grpc.server(ThreadPoolExecutor(8), [self], options=[("grpc.so_reuseport", 0)])
         self.url = f"http://127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
         server.start()
-        test.addCleanup(lambda: server.stop(0).wait(SECONDS))
+        owner.callback(lambda: server.stop(0).wait(SECONDS))
 
     def on(self, rpc: str, *steps: Step) -> "MockMember":
         """Adds the responses and actions of the RPC's next call. The last script repeats."""

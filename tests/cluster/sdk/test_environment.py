@@ -2,8 +2,6 @@
 
 import codecs
 import os
-import tempfile
-import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import chdir
@@ -11,13 +9,15 @@ from pathlib import Path
 from unittest.mock import patch
 
 import grpc
-from tests.testbed.cluster import Cluster
+import pytest
 
 from bessemer import AsyncClient, Client, ConfigurationError, Refused
 from bessemer.v1.node_pb2 import GetNodeRequest
+from tests.testbed.cluster import Cluster
 
 from .clients import SECONDS, Driven
-from .init_site import require_namespace
+
+pytestmark = pytest.mark.full(shard=4)
 
 ONE, TWO, PLAIN = "https://127.0.0.2:6385", "https://127.0.0.3:6385", "http://127.0.0.4:6385"
 DEFAULT = "http://127.0.0.1:6385"
@@ -72,24 +72,30 @@ class Member(grpc.GenericRpcHandler):
         context.abort(grpc.StatusCode.FAILED_PRECONDITION, "recorded")
 
 
-class Environment(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        require_namespace()
-        # It starts no service, and only runs the command.
-        cls.lab = lab = cls.enterClassContext(Cluster(tls=False))
-        cls.enterClassContext(chdir(lab.dir))
-        lab.cli("pki", "init", "--dir=pki")
+@pytest.fixture(scope="module")
+def cluster():
+    """It starts no service, and only runs the command."""
+    with Cluster(tls=False) as cluster, chdir(cluster.dir):
+        cluster.cli("pki", "init", "--dir=pki")
         for name in ("anna", "bob"):
-            lab.cli("pki", "issue", "admin", name, "--dir=pki")
-        lab.cli("pki", "issue", "member", 1, "--dir=pki", "--host=127.0.0.2", "--host=127.0.0.3")
+            cluster.cli("pki", "issue", "admin", name, "--dir=pki")
+        cluster.cli("pki", "issue", "member", 1, "--dir=pki", "--host=127.0.0.2", "--host=127.0.0.3")
         for name in ("one", "file", "argument"):
-            lab.write(f"{name}.token", f"{name}\n")
+            cluster.write(f"{name}.token", f"{name}\n")
+        yield cluster
 
-    def setUp(self):
-        self.calls = []
-        self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.contexts = self.home / ".config/bessemer/contexts.toml"
+
+@pytest.fixture
+def user(cluster, tmp_path, cleanup):
+    return User(cluster, tmp_path, cleanup)
+
+
+class User:
+    """Has three contexts, and calls their members with both clients and with the command."""
+
+    def __init__(self, cluster, home, cleanup):
+        self.cluster, self.home, self.cleanup, self.calls = cluster, home, cleanup, []
+        self.contexts = home / ".config/bessemer/contexts.toml"
         self.contexts.parent.mkdir(parents=True)
         self.contexts.write_text(CONTEXTS)
         self.listen(ONE)
@@ -106,14 +112,14 @@ class Environment(unittest.TestCase):
         else:
             server.add_insecure_port(address)
         server.start()
-        self.addCleanup(lambda: server.stop(0).wait(SECONDS))
+        self.cleanup.callback(lambda: server.stop(0).wait(SECONDS))
 
     def variables(self, env):
         return {"HOME": str(self.home), "USER": "user"} | env
 
     def command(self, env, arguments):
         options = [f"--{'api' if key == 'urls' else key.replace('_', '-')}={it}" for key, it in arguments.items()]
-        return self.lab.run("bessemer", "node", "show", "m1", *options, env=self.variables(env))
+        return self.cluster.run("bessemer", "node", "show", "m1", *options, env=self.variables(env))
 
     def create(self, kind, env, arguments):
         with patch.dict(os.environ, self.variables(env), clear=True):
@@ -123,164 +129,175 @@ class Environment(unittest.TestCase):
         self.calls.clear()
         for kind, wrap in (Client, lambda it: it), (AsyncClient, Driven):
             client = wrap(self.create(kind, env, arguments))
-            self.addCleanup(client.close)
-            with self.assertRaisesRegex(Refused, "recorded"):
+            self.cleanup.callback(client.close)
+            with pytest.raises(Refused, match="recorded"):
                 client.nodes.GetNode(GetNodeRequest(node="m1"), timeout=SECONDS)
         return set(self.calls)
 
     def sends(self, expected, env, **arguments):
-        with self.subTest(env=env, arguments=arguments):
-            self.assertEqual(self.sent_by_clients(env, arguments), {expected})
-            self.calls.clear()
-            result = self.command(env, arguments)
-            self.assertEqual(set(self.calls), {expected}, result.stderr)
+        assert self.sent_by_clients(env, arguments) == {expected}
+        self.calls.clear()
+        result = self.command(env, arguments)
+        assert set(self.calls) == {expected}, result.stderr
 
     def clients_refuse(self, message, env, **arguments):
         for kind in (Client, AsyncClient):
-            with self.assertRaisesRegex(ConfigurationError, message) as raised:
+            with pytest.raises(ConfigurationError, match=message) as raised:
                 self.create(kind, env, arguments)
-            self.assertNotIn("s3cret", str(raised.exception))
+            assert "s3cret" not in str(raised.value)
 
     def refuses(self, message, env, **arguments):
-        with self.subTest(message=message, env=env, arguments=arguments):
-            self.calls.clear()
-            self.clients_refuse(message, env, **arguments)
-            result = self.command(env, arguments)
-            self.assertEqual((result.returncode, self.calls), (2, []), result.stderr)
+        self.calls.clear()
+        self.clients_refuse(message, env, **arguments)
+        result = self.command(env, arguments)
+        assert (result.returncode, self.calls) == (2, []), result.stderr
 
-    def test_order_of_the_sources_of_the_site(self):
-        self.sends(in_one(), {})
-        self.sends(in_one(), {"BESSEMER_CONTEXT": ""})
-        self.sends(seen(TWO, certificate="anna"), {"BESSEMER_CONTEXT": "two"})
-        self.sends(seen(PLAIN), {"BESSEMER_CONTEXT": "two", "BESSEMER_API": f"http://127.0.0.5:6385,{PLAIN}"})
-        self.sends(seen(PLAIN), {"BESSEMER_CONTEXT": "absent", "BESSEMER_API": ONE}, urls=PLAIN)
-        self.sends(in_one(), {"BESSEMER_CONTEXT": "two", "BESSEMER_API": TWO}, context="one", urls=PLAIN)
 
-    def test_urls_never_get_the_credentials_of_a_context(self):
-        self.sends(seen(ONE), CA | {"BESSEMER_API": ONE, "BESSEMER_CONTEXT": "one"})
-        self.sends(seen(TWO, certificate="bob"), CA | BOB, urls=TWO)
-        self.refuses("needs TLS; set BESSEMER_CA_FILE.*No context is used with BESSEMER_API", {"BESSEMER_API": ONE})
-        self.contexts.write_text("not TOML")
-        self.sends(seen(PLAIN), {}, urls=PLAIN)
+def test_order_of_the_sources_of_the_site(user):
+    user.sends(in_one(), {})
+    user.sends(in_one(), {"BESSEMER_CONTEXT": ""})
+    user.sends(seen(TWO, certificate="anna"), {"BESSEMER_CONTEXT": "two"})
+    user.sends(seen(PLAIN), {"BESSEMER_CONTEXT": "two", "BESSEMER_API": f"http://127.0.0.5:6385,{PLAIN}"})
+    user.sends(seen(PLAIN), {"BESSEMER_CONTEXT": "absent", "BESSEMER_API": ONE}, urls=PLAIN)
+    user.sends(in_one(), {"BESSEMER_CONTEXT": "two", "BESSEMER_API": TWO}, context="one", urls=PLAIN)
 
-    def test_order_of_the_tokens(self):
-        both = {"BESSEMER_TOKEN": " variable\n", "BESSEMER_TOKEN_FILE": "file.token"}
-        self.sends(in_one(), {"BESSEMER_TOKEN": ""})
-        self.sends(in_one(token=None), {"BESSEMER_TOKEN": " "})
-        self.sends(in_one(token="variable"), {"BESSEMER_TOKEN": " variable\n"})
-        self.sends(in_one(token="file"), both)
-        self.sends(in_one(token="argument"), both, token_file=Path("argument.token"))
-        self.sends(in_one(token=None), both, token_file=self.lab.write("empty.token", "\n"))
-        self.assertEqual(self.sent_by_clients(both, {"token": "given"}), {in_one(token="given")})
 
-    def test_order_of_the_other_settings(self):
-        env = {"BESSEMER_ACTOR": "Zoë", "BESSEMER_CLUSTER_ID": OTHER_ID.upper()}
-        self.sends(in_one(actor="Zo?", cluster_id=OTHER_ID), env)
-        self.sends(in_one(actor="given"), env, actor="given", cluster_id=uuid.UUID(ID))
-        self.sends(seen(TWO, certificate="bob"), BOB, context="two")
-        self.sends(in_one(), {"BESSEMER_CA_FILE": "absent"}, ca_file="pki/ca.pem")
-        self.refuses(r"absent \(from BESSEMER_CA_FILE\): No such file", {"BESSEMER_CA_FILE": "absent"})
-        self.refuses("set BESSEMER_KEY_FILE", {}, context="two", certificate_file="pki/admin-anna.pem")
-        self.refuses("set BESSEMER_CERTIFICATE_FILE", {}, context="two", key_file="pki/admin-anna-key.pem")
+def test_urls_never_get_the_credentials_of_a_context(user):
+    user.sends(seen(ONE), CA | {"BESSEMER_API": ONE, "BESSEMER_CONTEXT": "one"})
+    user.sends(seen(TWO, certificate="bob"), CA | BOB, urls=TWO)
+    user.refuses("needs TLS; set BESSEMER_CA_FILE.*No context is used with BESSEMER_API", {"BESSEMER_API": ONE})
+    user.contexts.write_text("not TOML")
+    user.sends(seen(PLAIN), {}, urls=PLAIN)
 
-    def test_arguments_of_the_client_are_passed_on(self):
-        arguments = {"urls": [PLAIN], "ca_file": None, "metadata": {"X-Bessemer-Actor": "header"}, "limit_seconds": 1}
-        self.assertEqual(self.sent_by_clients({}, arguments), {seen(PLAIN, actor="header")})
-        with self.create(Client, {}, {}) as client:
-            self.assertEqual(client.ca_file, Path("pki/ca.pem"))
-        with self.assertRaisesRegex(TypeError, "tokn"):
-            self.create(Client, {}, {"tokn": "a"})
 
-    def test_location_of_the_contexts(self):
-        for directory, current in ("xdg", "two"), ("named", "plain"):
-            (self.home / directory / "bessemer").mkdir(parents=True)
-            text = CONTEXTS.replace('current = "one"', f'current = "{current}"')
-            (self.home / directory / "bessemer/contexts.toml").write_text(text)
-        xdg = {"XDG_CONFIG_HOME": f"{self.home}/xdg"}
-        self.sends(seen(TWO, certificate="anna"), xdg)
-        self.sends(seen(PLAIN), xdg | {"BESSEMER_CONTEXTS_FILE": f"{self.home}/named/bessemer/contexts.toml"})
-        self.sends(in_one(), {"XDG_CONFIG_HOME": "", "BESSEMER_CONTEXTS_FILE": ""})
-        self.refuses("set BESSEMER_CONTEXTS_FILE or HOME", {"HOME": ""}, context="one")
+def test_order_of_the_tokens(cluster, user):
+    both = {"BESSEMER_TOKEN": " variable\n", "BESSEMER_TOKEN_FILE": "file.token"}
+    user.sends(in_one(), {"BESSEMER_TOKEN": ""})
+    user.sends(in_one(token=None), {"BESSEMER_TOKEN": " "})
+    user.sends(in_one(token="variable"), {"BESSEMER_TOKEN": " variable\n"})
+    user.sends(in_one(token="file"), both)
+    user.sends(in_one(token="argument"), both, token_file=Path("argument.token"))
+    user.sends(in_one(token=None), both, token_file=cluster.write("empty.token", "\n"))
+    assert user.sent_by_clients(both, {"token": "given"}) == {in_one(token="given")}
 
-    def test_default_address_only_if_something_listens_there(self):
-        self.contexts.unlink()
-        self.clients_refuse(f"no site is selected.*{self.contexts}.*nothing listens.*set BESSEMER_API", {})
-        self.listen(DEFAULT)
-        self.sends(seen(DEFAULT), {})
-        self.sends(seen(DEFAULT), {"HOME": ""})
-        self.refuses("no site is selected.*although BESSEMER_CA_FILE is set", CA | {"BESSEMER_TOKEN": "s3cret"})
-        self.refuses("BESSEMER_TOKEN requires TLS", {"BESSEMER_TOKEN": "s3cret"})
 
-    def test_context_of_init_follows_the_hosts(self):
-        etc = self.home / "site/etc"
-        init = "init", "--address=127.0.0.5", "--dir", etc.parent, "--nats=off", "--no-start"
-        self.assertEqual(self.lab.run("bessemer", *init, env=self.variables({})).returncode, 0)
-        config = (etc / "api.toml").read_text().replace('6385" }]', '6385" }, { id = 2, address = "127.0.0.2:6385" }]')
-        (etc / "api.toml").write_text(f'cluster_id = "{ID}"\n{config}')
-        self.sends(seen(ONE, cluster_id=ID), CA)
-        self.sends(seen(ONE, cluster_id=OTHER_ID), CA, cluster_id=OTHER_ID)
+def test_order_of_the_other_settings(user):
+    env = {"BESSEMER_ACTOR": "Zoë", "BESSEMER_CLUSTER_ID": OTHER_ID.upper()}
+    user.sends(in_one(actor="Zo?", cluster_id=OTHER_ID), env)
+    user.sends(in_one(actor="given"), env, actor="given", cluster_id=uuid.UUID(ID))
+    user.sends(seen(TWO, certificate="bob"), BOB, context="two")
+    user.sends(in_one(), {"BESSEMER_CA_FILE": "absent"}, ca_file="pki/ca.pem")
+    user.refuses(r"absent \(from BESSEMER_CA_FILE\): No such file", {"BESSEMER_CA_FILE": "absent"})
+    user.refuses("set BESSEMER_KEY_FILE", {}, context="two", certificate_file="pki/admin-anna.pem")
+    user.refuses("set BESSEMER_CERTIFICATE_FILE", {}, context="two", key_file="pki/admin-anna-key.pem")
 
-        # A context for other hosts stays as it is, as does any context beside an unusable file.
-        self.contexts.write_text(self.contexts.read_text().replace(f'["{DOWN}"]', f'["{ONE}"]'))
-        self.sends(seen(ONE), CA)
-        (etc / "api.toml").write_text("members = 1")
-        self.sends(seen(ONE), CA)
 
-    def test_files_as_editors_save_them(self):
-        saved = self.home / "saved"
-        encodings = (b"", "utf-8"), (codecs.BOM_UTF8, "utf-8"), (b"\xff\xfe", "utf-16-le"), (b"\xfe\xff", "utf-16-be")
-        for mark, encoding in encodings:
-            saved.write_bytes(mark + "saved \r\n\r\n".encode(encoding))
-            self.contexts.write_bytes(mark + CONTEXTS.replace("\n", "\r\n").encode(encoding))
-            self.sends(in_one(token="saved"), {"BESSEMER_TOKEN_FILE": str(saved)})
-            files = {}
-            for key, name in ("ca_file", "ca"), ("certificate_file", "admin-bob"), ("key_file", "admin-bob-key"):
-                files[key], pem = self.home / name, Path(f"pki/{name}.pem").read_text()
-                files[key].write_bytes(mark + pem.replace("\n", "\r\n").encode(encoding))
-            if mark:
-                # The command takes no PEM file with a byte-order mark.
-                self.assertEqual(self.sent_by_clients({}, {"context": "two", **files}), {seen(TWO, certificate="bob")})
-            else:
-                self.sends(seen(TWO, certificate="bob"), {}, context="two", **files)
+def test_arguments_of_the_client_are_passed_on(user):
+    arguments = {"urls": [PLAIN], "ca_file": None, "metadata": {"X-Bessemer-Actor": "header"}, "limit_seconds": 1}
+    assert user.sent_by_clients({}, arguments) == {seen(PLAIN, actor="header")}
+    with user.create(Client, {}, {}) as client:
+        assert client.ca_file == Path("pki/ca.pem")
+    with pytest.raises(TypeError, match="tokn"):
+        user.create(Client, {}, {"tokn": "a"})
 
-    def test_credentials_never_travel_unencrypted(self):
-        self.refuses("token from BESSEMER_TOKEN requires TLS", {"BESSEMER_TOKEN": "s3cret"}, context="plain")
-        self.refuses("BESSEMER_CERTIFICATE_FILE.* requires TLS", BOB, urls=PLAIN)
-        self.refuses(f"{PLAIN} .* is unencrypted", CA | {"BESSEMER_TOKEN": "s3cret"}, urls=f"{ONE},{PLAIN}")
 
-    def test_unusable_variables(self):
-        for name in ("API", "CA_FILE", "CERTIFICATE_FILE", "KEY_FILE", "TOKEN_FILE", "CLUSTER_ID"):
-            self.refuses(f"BESSEMER_{name} is empty", {f"BESSEMER_{name}": ""})
-        for url in ("127.0.0.4:6385", "http://", f"{PLAIN},", "http://a b", "http://[::1"):
-            self.refuses(r"\(from BESSEMER_API\) is not a member's URL", {"BESSEMER_API": url})
-        self.refuses("BESSEMER_CLUSTER_ID is not a UUID", {"BESSEMER_CLUSTER_ID": "7"})
-        self.refuses(r"`x` \(from BESSEMER_CONTEXT\); .* has one, plain, two", {"BESSEMER_CONTEXT": "x"})
-        self.refuses("no context ``", {}, context="")
-        self.clients_refuse("`urls` is empty", {}, urls=[])
-        self.clients_refuse("`token` is empty", {}, token="")
-        self.clients_refuse("exclude each other", {}, token="s3cret", token_file="file.token")
+def test_location_of_the_contexts(user):
+    for directory, current in ("xdg", "two"), ("named", "plain"):
+        (user.home / directory / "bessemer").mkdir(parents=True)
+        text = CONTEXTS.replace('current = "one"', f'current = "{current}"')
+        (user.home / directory / "bessemer/contexts.toml").write_text(text)
+    xdg = {"XDG_CONFIG_HOME": f"{user.home}/xdg"}
+    user.sends(seen(TWO, certificate="anna"), xdg)
+    user.sends(seen(PLAIN), xdg | {"BESSEMER_CONTEXTS_FILE": f"{user.home}/named/bessemer/contexts.toml"})
+    user.sends(in_one(), {"XDG_CONFIG_HOME": "", "BESSEMER_CONTEXTS_FILE": ""})
+    user.refuses("set BESSEMER_CONTEXTS_FILE or HOME", {"HOME": ""}, context="one")
 
-    def test_unusable_files(self):
-        file = self.home / "file"
-        for content, message in (b"s3cret\nb", "several lines"), (b"s3cret\xe9", "UTF-8"), (bytes(2 << 20), "larger"):
-            file.write_bytes(content)
-            self.refuses(f"from BESSEMER_TOKEN_FILE.*{message}", {"BESSEMER_TOKEN_FILE": str(file)})
-        self.refuses("from the argument `token_file`.*directory", {}, token_file="pki")
-        self.refuses("no valid PEM certificate", {}, ca_file="file.token")
-        self.refuses("no unencrypted PEM private key", BOB, key_file="pki/ca.pem")
-        self.refuses("is not the key of", BOB, key_file="pki/admin-anna-key.pem")
 
-    def test_unusable_contexts(self):
-        for old, new, message in (
-            ("contexts 1", "contexts 2", "format version 2.*upgrade"),
-            ('current = "one"', 'current = "gone"', "no context `gone`"),
-            ('current = "one"', "current = s3cret", "line 2"),
-            ('current = "one"', "contexts.three = 3", "`three` must be a table"),
-            ('actor = "saved"', 'token = "s3cret"', "unknown key `token`"),
-            (f'["{PLAIN}"]', '"s3cret"', "`api` of the context `plain` must be a list"),
-            (f'["{PLAIN}"]', "[1]", "`api` of the context `plain` must be a list"),
-            (ID, "7", "`cluster_id` of the context `one` in .* is not a UUID"),
-            ("one.token", "absent", "from `token_file` of the context `one` in .*contexts.toml"),
-        ):
-            self.contexts.write_text(CONTEXTS.replace(old, new))
-            self.refuses(message, {})
+def test_default_address_only_if_something_listens_there(user):
+    user.contexts.unlink()
+    user.clients_refuse(f"no site is selected.*{user.contexts}.*nothing listens.*set BESSEMER_API", {})
+    user.listen(DEFAULT)
+    user.sends(seen(DEFAULT), {})
+    user.sends(seen(DEFAULT), {"HOME": ""})
+    user.refuses("no site is selected.*although BESSEMER_CA_FILE is set", CA | {"BESSEMER_TOKEN": "s3cret"})
+    user.refuses("BESSEMER_TOKEN requires TLS", {"BESSEMER_TOKEN": "s3cret"})
+
+
+def test_context_of_init_follows_the_hosts(cluster, user):
+    etc = user.home / "site/etc"
+    init = "init", "--address=127.0.0.5", "--dir", etc.parent, "--nats=off", "--no-start"
+    assert cluster.run("bessemer", *init, env=user.variables({})).returncode == 0
+    config = (etc / "api.toml").read_text().replace('6385" }]', '6385" }, { id = 2, address = "127.0.0.2:6385" }]')
+    (etc / "api.toml").write_text(f'cluster_id = "{ID}"\n{config}')
+    user.sends(seen(ONE, cluster_id=ID), CA)
+    user.sends(seen(ONE, cluster_id=OTHER_ID), CA, cluster_id=OTHER_ID)
+
+    # A context for other hosts stays as it is, as does any context beside an unusable file.
+    user.contexts.write_text(user.contexts.read_text().replace(f'["{DOWN}"]', f'["{ONE}"]'))
+    user.sends(seen(ONE), CA)
+    (etc / "api.toml").write_text("members = 1")
+    user.sends(seen(ONE), CA)
+
+
+def test_files_as_editors_save_them(user):
+    saved = user.home / "saved"
+    encodings = (b"", "utf-8"), (codecs.BOM_UTF8, "utf-8"), (b"\xff\xfe", "utf-16-le"), (b"\xfe\xff", "utf-16-be")
+    for mark, encoding in encodings:
+        saved.write_bytes(mark + "saved \r\n\r\n".encode(encoding))
+        user.contexts.write_bytes(mark + CONTEXTS.replace("\n", "\r\n").encode(encoding))
+        user.sends(in_one(token="saved"), {"BESSEMER_TOKEN_FILE": str(saved)})
+        files = {}
+        for key, name in ("ca_file", "ca"), ("certificate_file", "admin-bob"), ("key_file", "admin-bob-key"):
+            files[key], pem = user.home / name, Path(f"pki/{name}.pem").read_text()
+            files[key].write_bytes(mark + pem.replace("\n", "\r\n").encode(encoding))
+        if mark:
+            # The command takes no PEM file with a byte-order mark.
+            assert user.sent_by_clients({}, {"context": "two", **files}) == {seen(TWO, certificate="bob")}
+        else:
+            user.sends(seen(TWO, certificate="bob"), {}, context="two", **files)
+
+
+def test_credentials_never_travel_unencrypted(user):
+    user.refuses("token from BESSEMER_TOKEN requires TLS", {"BESSEMER_TOKEN": "s3cret"}, context="plain")
+    user.refuses("BESSEMER_CERTIFICATE_FILE.* requires TLS", BOB, urls=PLAIN)
+    user.refuses(f"{PLAIN} .* is unencrypted", CA | {"BESSEMER_TOKEN": "s3cret"}, urls=f"{ONE},{PLAIN}")
+
+
+def test_unusable_variables(user):
+    for name in ("API", "CA_FILE", "CERTIFICATE_FILE", "KEY_FILE", "TOKEN_FILE", "CLUSTER_ID"):
+        user.refuses(f"BESSEMER_{name} is empty", {f"BESSEMER_{name}": ""})
+    for url in ("127.0.0.4:6385", "http://", f"{PLAIN},", "http://a b", "http://[::1"):
+        user.refuses(r"\(from BESSEMER_API\) is not a member's URL", {"BESSEMER_API": url})
+    user.refuses("BESSEMER_CLUSTER_ID is not a UUID", {"BESSEMER_CLUSTER_ID": "7"})
+    user.refuses(r"`x` \(from BESSEMER_CONTEXT\); .* has one, plain, two", {"BESSEMER_CONTEXT": "x"})
+    user.refuses("no context ``", {}, context="")
+    user.clients_refuse("`urls` is empty", {}, urls=[])
+    user.clients_refuse("`token` is empty", {}, token="")
+    user.clients_refuse("exclude each other", {}, token="s3cret", token_file="file.token")
+
+
+def test_unusable_files(user):
+    file = user.home / "file"
+    for content, message in (b"s3cret\nb", "several lines"), (b"s3cret\xe9", "UTF-8"), (bytes(2 << 20), "larger"):
+        file.write_bytes(content)
+        user.refuses(f"from BESSEMER_TOKEN_FILE.*{message}", {"BESSEMER_TOKEN_FILE": str(file)})
+    user.refuses("from the argument `token_file`.*directory", {}, token_file="pki")
+    user.refuses("no valid PEM certificate", {}, ca_file="file.token")
+    user.refuses("no unencrypted PEM private key", BOB, key_file="pki/ca.pem")
+    user.refuses("is not the key of", BOB, key_file="pki/admin-anna-key.pem")
+
+
+def test_unusable_contexts(user):
+    for old, new, message in (
+        ("contexts 1", "contexts 2", "format version 2.*upgrade"),
+        ('current = "one"', 'current = "gone"', "no context `gone`"),
+        ('current = "one"', "current = s3cret", "line 2"),
+        ('current = "one"', "contexts.three = 3", "`three` must be a table"),
+        ('actor = "saved"', 'token = "s3cret"', "unknown key `token`"),
+        (f'["{PLAIN}"]', '"s3cret"', "`api` of the context `plain` must be a list"),
+        (f'["{PLAIN}"]', "[1]", "`api` of the context `plain` must be a list"),
+        (ID, "7", "`cluster_id` of the context `one` in .* is not a UUID"),
+        ("one.token", "absent", "from `token_file` of the context `one` in .*contexts.toml"),
+    ):
+        user.contexts.write_text(CONTEXTS.replace(old, new))
+        user.refuses(message, {})

@@ -3,16 +3,20 @@
 import inspect
 import re
 import subprocess
-import sys
-import tempfile
-import unittest
+from importlib.metadata import distributions
 from pathlib import Path
 
+import pytest
+
+from bessemer import AsyncClient, Client
+from tests.testbed import tools
 from tests.testbed.checks import TIMEOUT
 from tests.testbed.cluster import REPOSITORY
 from tests.testbed.processes import run
 
-from bessemer import AsyncClient, Client
+from . import PYTHON, WHEEL
+
+pytestmark = pytest.mark.full(shard=4)
 
 # A comment names the error that mypy must report for its line.
 PROGRAM = """
@@ -40,32 +44,43 @@ async def asynchronous(client: AsyncClient) -> int:
 """
 
 
-class Package(unittest.TestCase):
-    def test_mypy_rejects_mistakes_and_accepts_the_readme(self):
-        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        samples = re.findall(r"```python\n(.*?)```", (REPOSITORY / "sdk/python/README.md").read_text(), re.DOTALL)
-        self.assertTrue(samples)
-        (directory / "readme.py").write_text("\n".join(samples))
-        (directory / "user.py").write_text(PROGRAM)
-        command = [sys.executable, "-m", "mypy", "--strict", "user.py", "readme.py"]
-        result = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=TIMEOUT)
-        lines = enumerate(PROGRAM.splitlines(), 1)
-        expected = [(f"user.py:{number}", line.split("# ")[1]) for number, line in lines if "# " in line]
-        reported = re.findall(r"^(\S+): error: .*\[([\w-]+)\]$", result.stdout, re.MULTILINE)
-        self.assertEqual(reported, expected, result.stdout + result.stderr)
+@pytest.fixture(scope="module")
+def python():
+    """The command for an interpreter that has only the wheel, the dependencies that it declares, and mypy."""
+    (package,) = distributions(path=[str(WHEEL)])
+    return *PYTHON[:-1], tools.python("mypy==2.5.0", *package.requires) / "python"
 
-    def test_import_needs_no_optional_package(self):
-        program = """
+
+def test_sdk_is_imported_from_the_wheel():
+    assert Path(inspect.getfile(Client)).is_relative_to(WHEEL)
+
+
+def test_mypy_rejects_mistakes_and_accepts_the_readme(python, tmp_path):
+    samples = re.findall(r"```python\n(.*?)```", (REPOSITORY / "sdk/python/README.md").read_text(), re.DOTALL)
+    assert samples
+    (tmp_path / "readme.py").write_text("\n".join(samples))
+    (tmp_path / "user.py").write_text(PROGRAM)
+    command = [*python, "-m", "mypy", "--strict", "user.py", "readme.py"]
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT)
+    lines = enumerate(PROGRAM.splitlines(), 1)
+    expected = [(f"user.py:{number}", line.split("# ")[1]) for number, line in lines if "# " in line]
+    reported = re.findall(r"^(\S+): error: .*\[([\w-]+)\]$", result.stdout, re.MULTILINE)
+    assert reported == expected, result.stdout + result.stderr
+
+
+def test_import_needs_no_optional_package(python):
+    program = """
 import sys
 sys.modules["opentelemetry"] = sys.modules["nats"] = None
 from bessemer.client import Client, NodeFailed
 from bessemer.v1.node_pb2_grpc import NodeServiceStub
 """
-        run(sys.executable, "-c", program)
+    run(*python, "-c", program)
 
-    def test_both_clients_have_the_same_methods(self):
-        def methods(client):
-            names = ["__init__", *(name for name in vars(client) if not name.startswith("_"))]
-            return {name: inspect.signature(getattr(client, name)).parameters for name in names}
 
-        self.assertEqual(methods(Client), methods(AsyncClient))
+def test_both_clients_have_the_same_methods():
+    def methods(client):
+        names = ["__init__", *(name for name in vars(client) if not name.startswith("_"))]
+        return {name: inspect.signature(getattr(client, name)).parameters for name in names}
+
+    assert methods(Client) == methods(AsyncClient)

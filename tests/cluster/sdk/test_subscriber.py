@@ -2,23 +2,24 @@
 
 import asyncio
 import json
-import os
 import signal
-import subprocess
 import sys
-import tempfile
 import time
-import unittest
-from http.client import HTTPConnection
-from pathlib import Path
 
 import nats
+import pytest
+
+from tests.testbed import tools, web
+from tests.testbed.checks import wait_until
+from tests.testbed.cluster import REPOSITORY
+from tests.testbed.processes import Processes
 
 from .clients import SECONDS
 
-EXAMPLE = Path(__file__).parents[2] / "docs/examples/subscribe.py"
-# Each run has loopback addresses of its own, so the ports can be fixed.
-HOSTS = [f"127.{210 + number}.{os.getpid() >> 8 & 255}.{os.getpid() & 255}" for number in range(3)]
+pytestmark = pytest.mark.full(shard=4)
+
+EXAMPLE = REPOSITORY / "docs/examples/subscribe.py"
+HOSTS = ["127.0.0.2", "127.0.0.3", "127.0.0.4"]
 
 
 def urls(hosts, port=4222):
@@ -42,57 +43,38 @@ async def publish_failure(hosts, node):
 
 
 def has_client(host):
-    connection = HTTPConnection(host, 8222, timeout=SECONDS)
-    try:
-        connection.request("GET", "/connz")
-        return json.load(connection.getresponse())["num_connections"] > 0
-    finally:
-        connection.close()
+    return web.request("GET", f"http://{host}:8222/connz").json()["num_connections"] > 0
 
 
-class Subscriber(unittest.TestCase):
-    def setUp(self):
-        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+def start_server(processes, host):
+    options = ["--name", host, "--addr", host, "--http_port", "8222", "--jetstream", "--store_dir", host]
+    options += ["--cluster_name", "site", "--cluster", f"nats://{host}:6222", "--routes", ",".join(urls(HOSTS, 6222))]
+    return processes.spawn(host, ["nats-server", *options])
 
-    def start(self, name, *command):
-        with (self.directory / f"{name}.log").open("w") as log:
-            process = subprocess.Popen(command, stdout=log, stderr=log)
-        self.addCleanup(process.wait)
-        self.addCleanup(process.kill)
-        return process
 
-    def start_server(self, host):
-        return self.start(
-            host,
-            *("nats-server", "--name", host, "--addr", host, "--http_port", "8222"),
-            *("--jetstream", "--store_dir", self.directory / host, "--cluster_name", "site"),
-            *("--cluster", f"nats://{host}:6222", "--routes", ",".join(urls(HOSTS, 6222))),
-        )
+def publish(hosts, node):
+    deadline = time.monotonic() + SECONDS
+    while True:
+        try:
+            return asyncio.run(publish_failure(hosts, node))
+        except (nats.errors.Error, OSError):
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(0.5)
 
-    def publish(self, hosts, node):
-        deadline = time.monotonic() + SECONDS
-        while True:
-            try:
-                return asyncio.run(publish_failure(hosts, node))
-            except (nats.errors.Error, OSError):
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(0.5)
 
-    def expect_line(self, node):
-        log = self.directory / "example.log"
-        deadline = time.monotonic() + SECONDS
-        while f"{node}: HARDWARE: broken" not in log.read_text():
-            self.assertLess(time.monotonic(), deadline, log.read_text())
-            time.sleep(0.2)
+def test_example_survives_a_host_that_closes_no_connection():
+    def expect_line(node):
+        wait_until(lambda: f"{node}: HARDWARE: broken" in processes.log("example"), f"the line `{node}`", SECONDS)
 
-    def test_example_survives_a_host_that_closes_no_connection(self):
-        servers = {host: self.start_server(host) for host in HOSTS}
-        self.publish(HOSTS, "before")
-        self.start("example", sys.executable, EXAMPLE, ",".join(urls(HOSTS)))
-        self.expect_line("before")
+    tools.packages("nats-server:nats-server")
+    with Processes() as processes:
+        servers = {host: start_server(processes, host) for host in HOSTS}
+        publish(HOSTS, "before")
+        processes.spawn("example", [sys.executable, EXAMPLE, ",".join(urls(HOSTS))])
+        expect_line("before")
 
         [lost] = filter(has_client, HOSTS)
         servers[lost].send_signal(signal.SIGSTOP)
-        self.publish([host for host in HOSTS if host != lost], "after")
-        self.expect_line("after")
+        publish([host for host in HOSTS if host != lost], "after")
+        expect_line("after")
