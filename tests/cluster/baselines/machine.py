@@ -8,20 +8,16 @@ The driver's own domain stays as a second system. sushy-tools requires a target 
 on a BMC with several systems does a conductor's first request have one.
 """
 
-# The emulator's packages are not installed where mypy runs.
-# mypy: disable-error-code="import-not-found"
-
 import base64
-import os
 import sys
 import threading
 import uuid
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
-import bcrypt
-from ironic.counting_bmc import PASSWORD, USER, Proxy, Request
-from tests.testbed import web
+from tests.peers.ironic.counting_bmc import PASSWORD, PASSWORD_HASH, USER, Proxy, Request
+from tests.testbed import tools, web
 from tests.testbed.checks import check
 from tests.testbed.processes import Processes
 
@@ -58,6 +54,12 @@ SUSHY_EMULATOR_AUTH_FILE = "{home}/users"
 """
 
 
+def _emulator() -> Path:
+    # Only Debian's Python has libvirt's bindings. They need no daemon.
+    tools.packages("/usr/lib/python3/dist-packages/libvirt.py:python3-libvirt")
+    return tools.python("sushy-tools==2.2.0", sees_debian=True) / "sushy-emulator"
+
+
 class Machine(Proxy):
     """Its methods bypass the proxy, so their requests are not recorded."""
 
@@ -77,11 +79,11 @@ class Machine(Proxy):
         port = web.reserve_port(self._processes)
         home = self._processes.dir / f"{self.name}-{port}"
         home.mkdir()
-        (home / "users").write_text(f"{USER}:{bcrypt.hashpw(PASSWORD.encode(), bcrypt.gensalt(4)).decode()}\n")
+        (home / "users").write_text(f"{USER}:{PASSWORD_HASH}\n")
         domain = dict(name=self.name, id=self._id, version=version, setting=SETTING, value=value, is_on=is_on)
         config = CONFIG.format(host=web.LOOPBACK, port=port, home=home, is_alone=is_alone, **domain)
         (home / "config").write_text(config)
-        self._processes.serve(home.name, [os.environ["SUSHY_EMULATOR"], "--config", home / "config"])
+        self._processes.serve(home.name, [_emulator(), "--config", home / "config"])
         return port
 
     def begin(self, request: Request) -> None:

@@ -3,8 +3,12 @@
 import json
 import re
 
+import pytest
 from playwright.sync_api import expect
+
 from tests.testbed.redfish import SYSTEM, Bmc, System, collection, link
+
+pytestmark = pytest.mark.full(shard=4)
 
 ROWS = "#list tbody tr"
 LAPTOP = {"width": 1440, "height": 900}
@@ -12,6 +16,13 @@ SMALL_LAPTOP = {"width": 1366, "height": 650}
 PHONE = {"width": 390, "height": 900}
 MARKUP = '<b id="injected">Xid 48</b> & <img src="/missing.png">'
 RACKS = 12
+
+
+@pytest.fixture
+def dashboard(cluster):
+    """Roles need TLS, which `bessemer dev` lacks."""
+    cluster.start_all()
+    return cluster.url("api/dashboard")
 
 
 class GpuServer(System):
@@ -223,7 +234,7 @@ def release_and_skip(page, reader):
         expect(fact(page, "Firmware drift")).to_have_text(drift)
 
 
-def capacity(browser, cluster):
+def test_capacity(browser, cluster):
     populate(cluster)
     token = cluster.issue_token("ada", "operator")
     page = signed_in(browser, token)

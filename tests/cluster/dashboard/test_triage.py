@@ -7,9 +7,25 @@ import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from playwright.sync_api import expect
 
+from .fleet import dev_cluster, each, image
+
+pytestmark = pytest.mark.full(shard=4)
+
 ROWS = "#list tbody tr"
+
+
+@pytest.fixture
+def cluster():
+    with dev_cluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def dashboard(cluster):
+    return cluster.url("dashboard")
 
 
 @contextlib.contextmanager
@@ -36,11 +52,11 @@ def server(files):
         running.shutdown()
 
 
-def populate(fleet, url):
+def populate(cluster, url):
     """Ten racks of 30 nodes, of which 19 fail for three causes and 2 are in maintenance."""
 
     def run(line):
-        fleet.bessemer(*line.split())
+        cluster.cli(*line.split())
 
     def create(index):
         rack = f"r{index // 30}"
@@ -60,11 +76,11 @@ def populate(fleet, url):
     run("node manage --select driver=redfish")
     run("node provide r[0-3]-n[0-19] --wait")
     run("node provide r8-n[0-3]")
-    run(f"node deploy r[1-2]-n[0-11] --image {fleet.image} --wait")
-    checksum = hashlib.sha256(fleet.image.read_bytes()).hexdigest()
+    run(f"node deploy r[1-2]-n[0-11] --image {image(cluster)} --wait")
+    checksum = hashlib.sha256(image(cluster).read_bytes()).hexdigest()
     run(f"node deploy r3-n[0-8] --image {url}/os.raw --checksum {checksum}")
     health = f"--health-url {url}/{{name}} --health-limit 5s --max-failed 100"
-    run(f"rollout apply r3-n[10-12] --name patch --image {fleet.image} {health}")
+    run(f"rollout apply r3-n[10-12] --name patch --image {image(cluster)} {health}")
     run("node maintenance on r1-n[3-4] --reason fan")
     run("allocation create --name training --count 4 --owner physics --select extra.rack=r0")
 
@@ -109,23 +125,23 @@ def understand(browser, page):
     expect(page.locator("pre.log")).to_contain_text("erase")
 
 
-def retry(browser, page, fleet):
+def retry(browser, page, cluster):
     page.goto("/")
     page.get_by_role("button", name="Retry deployment (9)").click()
     browser.review(page, "triage-retry")
     # A colleague repairs one node while the confirmation is open.
-    fleet.bessemer("node", "rebuild", "r3-n0", "--wait")
+    cluster.cli("node", "rebuild", "r3-n0", "--wait")
     # Another node changes hands, so its failed order is no longer its tenant's.
-    fleet.bessemer("node", "set", "r3-n1", "--lessee", "biology")
+    cluster.cli("node", "set", "r3-n1", "--lessee", "biology")
     page.get_by_role("button", name="Rebuild 9 nodes").click()
     expect(page.locator("[data-state=active] b")).to_have_text("35")
     expect(page.get_by_role("button", name="Retry deployment")).to_have_count(0)
-    assert "rebuild" not in fleet.bessemer("operation", "list", "--node", "r3-n1")
-    fleet.bessemer("node", "rebuild", "r3-n1", "--wait")
+    assert "rebuild" not in cluster.cli("operation", "list", "--node", "r3-n1")
+    cluster.cli("node", "rebuild", "r3-n1", "--wait")
     expect(page.locator("[data-state=active] b")).to_have_text("36")
-    assert fleet.bessemer("operation", "list", "--node", "r3-n0").count("rebuild") == 1
+    assert cluster.cli("operation", "list", "--node", "r3-n0").count("rebuild") == 1
 
-    fleet.each([f"r8-n{place}" for place in range(4)], "set", "--property", "erase_minimum_level=clear")
+    each(cluster, [f"r8-n{place}" for place in range(4)], "set", "--property", "erase_minimum_level=clear")
     page.get_by_role("button", name="Retry cleaning (4)").click()
     page.get_by_role("button", name="Manage 4 nodes").click()
     page.get_by_role("button", name="Provide 4 nodes").click()
@@ -133,10 +149,10 @@ def retry(browser, page, fleet):
     expect(page.locator("#causes tbody tr")).to_have_text([re.compile("401.*Retry manage")])
 
 
-def triage(browser, fleet):
+def test_triage(browser, cluster):
     files = {"/r3-n10": b"healthy"}
     with server(files) as url:
-        populate(fleet, url)
+        populate(cluster, url)
         page = browser.page(viewport={"width": 1440, "height": 900})
         find(browser, page)
         phone = browser.page(color_scheme="dark", viewport={"width": 390, "height": 900})
@@ -147,7 +163,7 @@ def triage(browser, fleet):
         plain.goto("/?state=attention")
         expect(plain.locator(ROWS)).to_have_count(21)
         understand(browser, page)
-        files["/os.raw"] = fleet.image.read_bytes()
-        retry(browser, page, fleet)
+        files["/os.raw"] = image(cluster).read_bytes()
+        retry(browser, page, cluster)
     browser.chromium.close()
     browser.assert_calm()

@@ -12,7 +12,7 @@ from email.message import Message
 from enum import Enum, auto
 from typing import ClassVar
 
-from ironic.counting_bmc import PASSWORD, USER
+from tests.peers.ironic.counting_bmc import PASSWORD, USER
 from tests.testbed.redfish import ROOT, SESSIONS, SYSTEMS, Bmc, Json, Reply, collection, link
 
 from .firmware import DEFAULT_SETTINGS, TASKS, Stage, Task

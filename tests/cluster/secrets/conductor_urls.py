@@ -21,9 +21,9 @@ WORD = re.compile(rb"[\w-]{16,}")
 
 class ConductorUrls:
     def __init__(self, fixtures: Fixtures, report: Report) -> None:
-        self._fixtures, self._site, self._report = fixtures, fixtures.site, report
-        cluster = self._site.cluster
-        self._connection = cluster.enter_context(closing(HTTPConnection(self._site.conductor_address, timeout=60)))
+        self._fixtures, self._audit, self._report = fixtures, fixtures.audit, report
+        cluster = self._audit.cluster
+        self._connection = cluster.enter_context(closing(HTTPConnection(self._audit.conductor_address, timeout=60)))
         self._served, self._built, self._booting, self._direct = (
             fixtures.nodes[name].references[0]
             for name in ("served-iso", "remote-kernel", "awaiting-boot", "rolled-out")
@@ -59,28 +59,28 @@ class ConductorUrls:
         # The response is the same for every report, so only the node's state shows which one counted.
         for guess in self._guesses(self._booting, self._booted):
             self._get(guess, "POST")
-        status_now = self._site.node(self._booting)["status"]
+        status_now = self._audit.node(self._booting)["status"]
         is_waiting = "finished_at" not in status_now["plan"]["steps"][-1] and not status_now["deployment"].get(
             "addresses"
         )
         expect(SECTION, is_waiting, "a string from the API opens /v1/booted")
         self._get(self._booted, "POST")
-        self._site.settle(self._booting, "active")
+        self._audit.settle(self._booting, "active")
 
     def check_expiry(self) -> None:
-        client = self._site.client
+        client = self._audit.client
         client.must(Role.OWNER, "UndeployNode", node=self._served)
-        self._site.settle(self._served, "available")
+        self._audit.settle(self._served, "available")
         for path in self._iso, self._drive:
             self._report.expect(SECTION, self._get(path)[0] == 404, f"{_route(path)} is served after undeploy")
-        iso = f"file://{self._site.cluster.dir}/files/live.iso"
+        iso = f"file://{self._audit.cluster.dir}/files/live.iso"
         self._fixtures.deploy_ramdisk(self._served, boot_iso=iso, config_drive={"meta_data": {"hostname": "next"}})
         for path in self._iso, self._drive:
             self._report.expect(SECTION, self._get(path)[0] == 404, f"{_route(path)} also opens the next deployment")
 
     def check_secrecy(self, diagnostics: list[tuple[str, bytes]]) -> None:
         """Checks that nothing contains all parts of a URL's secret, however it spells them."""
-        responses = self._site.client.responses
+        responses = self._audit.client.responses
         sources = {it.content: str(it.request.endpoint) for it in responses} | {it: name for name, it in diagnostics}
         urls = (self._served, self._iso), (self._served, self._drive), (self._built, self._built_iso)
         for node, path in *urls, (self._booting, self._booted):
@@ -92,10 +92,10 @@ class ConductorUrls:
 
     def _guesses(self, node: str, path: str, *more: str) -> list[str]:
         """Returns `path` with each id and long word in place of its secret, from the responses about the node."""
-        contents = {it.content for it in self._site.client.responses if node.encode() in it.request.body}
-        contents |= {it.content for it in self._site.client.responses if node in it.request.path}
+        contents = {it.content for it in self._audit.client.responses if node.encode() in it.request.body}
+        contents |= {it.content for it in self._audit.client.responses if node in it.request.path}
         words = {word.decode() for content in contents for pattern in (UUID, WORD) for word in pattern.findall(content)}
-        deployment = self._site.node(node)["status"]["deployment"]["id"]
+        deployment = self._audit.node(node)["status"]["deployment"]["id"]
         check(deployment in words, "the guesses lack the deployment's id")
         secret = _secret(path, node)
         guesses = [path.replace(secret, word) for word in sorted(words | set(more))]
@@ -104,8 +104,8 @@ class ConductorUrls:
 
     def _given(self, node: str, drive: str) -> str:
         """Returns the path of the URL that a node's BMC was given for a virtual drive."""
-        url = urlsplit(self._site.origin.redfish.systems[node].media[drive] or "")
-        check(url.netloc == self._site.conductor_address, f"the {drive} of {node} is not at the conductor: {url}")
+        url = urlsplit(self._audit.origin.redfish.systems[node].media[drive] or "")
+        check(url.netloc == self._audit.conductor_address, f"the {drive} of {node} is not at the conductor: {url}")
         return url._replace(scheme="", netloc="").geturl()
 
     def _get(self, path: str, method: str = "GET") -> tuple[int, bytes]:

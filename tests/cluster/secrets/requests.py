@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote, urlencode
 
+from .audit import Audit, Json
 from .client import Request, rpc_request
 from .endpoints import DASHBOARD, Endpoint, node_actions
 from .fixtures import TRAIT, References
 from .origin import checksum
 from .policy import MASKED, PROBE_REDACTED
-from .site import Json, Site
 
 MASK = "******"
 #: Path parameters that name no fixture. Any other gets `unknown`.
@@ -40,23 +40,23 @@ class Values:
 
 
 class Requests:
-    def __init__(self, site: Site) -> None:
-        self._site = site
+    def __init__(self, audit: Audit) -> None:
+        self._audit = audit
         self._actions = node_actions()
         self._uses: dict[tuple[str, str], bool] = {}
-        markers = site.markers
-        password = site.secret("password in a request")
+        markers = audit.markers
+        password = audit.secret("password in a request")
         self._template_password = markers.new("password in a request for a template", MASKED)
         user_data = markers.new("user data in a request", PROBE_REDACTED)
         self.valid = Values(
-            site.signed("valid request", "/files/probe", PROBE_REDACTED, ()),
+            audit.signed("valid request", "/files/probe", PROBE_REDACTED, ()),
             checksum("probe"),
             password,
             password,
             f"#cloud-config\npassword: {user_data}\n",
             [],
         )
-        login = site.url("request with a login", "/missing/probe", PROBE_REDACTED, ())
+        login = audit.url("request with a login", "/missing/probe", PROBE_REDACTED, ())
         self.invalid = [
             Values(login, login, password, "", f"#cloud-config\npassword: [{user_data}\n", []),
             # The errors for these depend on the node: its secret keys and its traits.
@@ -142,7 +142,7 @@ class Requests:
             "InspectionCondition.value": values.url,
             "port_addresses": ["52:54:00:00:01:01"] if endpoint.rpc.name == "EnrollMachines" else None,
             "ProbeBmcRequest.driver_info": {
-                "redfish_address": self._site.origin.url("") if values is self.valid else values.url,
+                "redfish_address": self._audit.origin.url("") if values is self.valid else values.url,
                 "redfish_username": "user",
                 "redfish_password": values.password,
             },

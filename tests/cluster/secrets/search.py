@@ -16,11 +16,11 @@ from tests.testbed import web
 from tests.testbed.cluster import CACHE
 
 from . import markers
+from .audit import SERVICES, Audit
 from .client import Response, message_class
 from .endpoints import DASHBOARD, Endpoint
 from .policy import HIDDEN_FROM_LESSEES, LESSEES, MASKED, OWNERS, SEALED, Role, Surface
 from .report import Report
-from .site import SERVICES, Site
 from .sweep import Pair
 
 #: The start of a SHA-512 crypt hash, the form in which the rescue password is stored.
@@ -32,9 +32,9 @@ VOLATILE = re.compile(r"req-[0-9a-f-]{36}|^(date|content-length|[\w-]*request-id
 find = cache(markers.find)
 
 
-def check_encodings(site: Site, report: Report) -> None:
+def check_encodings(audit: Audit, report: Report) -> None:
     """Checks that the search finds a marker in each encoding."""
-    text = next(iter(site.markers))
+    text = next(iter(audit.markers))
     forms = {"percent-encoding": "".join(f"%{byte:02X}" for byte in text.encode()).encode()}
     forms["gzip in base64"] = base64.b64encode(gzip.compress(text.encode() * 9))
     for shift in range(3):
@@ -43,9 +43,9 @@ def check_encodings(site: Site, report: Report) -> None:
         report.expect("Controls", text in find(b'{"value": "%s"}' % form), f"the search misses {name}")
 
 
-def diagnostics(site: Site) -> Iterator[tuple[str, bytes]]:
+def diagnostics(audit: Audit) -> Iterator[tuple[str, bytes]]:
     """Yields the name and content of every log, every metrics page and every file of a support bundle."""
-    cluster = site.cluster
+    cluster = audit.cluster
     cluster.cli("support-bundle", "bundle.tar.gz")
     with tarfile.open(cluster.dir / "bundle.tar.gz") as bundle:
         for member in bundle:
@@ -58,30 +58,30 @@ def diagnostics(site: Site) -> Iterator[tuple[str, bytes]]:
         yield f"log of {service}", (cluster.dir / f"{service}.log").read_bytes()
     for log in cluster.dir.glob("machines/*/agent.log"):
         yield "log of an agent", log.read_bytes()
-    for log in site.logs_dir.iterdir():
+    for log in audit.logs_dir.iterdir():
         # The conductor replaces a file by renaming another.
         with suppress(FileNotFoundError):
             yield "file in logs.dir", log.read_bytes()
 
 
-def search_diagnostics(site: Site, files: list[tuple[str, bytes]], report: Report) -> None:
+def search_diagnostics(audit: Audit, files: list[tuple[str, bytes]], report: Report) -> None:
     for name, content in files:
         for text, excerpt in find(content).items():
-            if not site.markers[text].kind.allows(None, Surface.DIAGNOSTICS):
-                report.add("Leaks", name, site.markers[text].place, excerpt)
+            if not audit.markers[text].kind.allows(None, Surface.DIAGNOSTICS):
+                report.add("Leaks", name, audit.markers[text].place, excerpt)
         report.expect("Leaks", not PASSWORD_HASH.search(content), f"{name} has a password's hash")
-        report.expect("Leaks", not _has_token(site, content), f"{name} has an access token")
+        report.expect("Leaks", not _has_token(audit, content), f"{name} has an access token")
     for source in "support bundle", "log of api", "log of conductor":
         is_found = any(find(content) for name, content in files if name.startswith(source))
         report.expect("Controls", is_found, f"{source} has not even the markers that it may have")
     report.expect("Controls", any(name == "log of an agent" and content for name, content in files), "no agent logged")
 
 
-def search_responses(site: Site, report: Report) -> None:
+def search_responses(audit: Audit, report: Report) -> None:
     leaks: dict[tuple[Endpoint, str], set[Role]] = defaultdict(set)
     examples: dict[tuple[Endpoint, str], str] = {}
     seen: dict[str, set[Role]] = defaultdict(set)
-    for response in site.client.responses:
+    for response in audit.client.responses:
         request, role = response.request, response.role
         sent = find(request.path.encode() + b"\n" + request.body)
         # Slices of a backup end anywhere, even within a marker.
@@ -89,7 +89,7 @@ def search_responses(site: Site, report: Report) -> None:
         content = b"".join(it.slice for it in response.parsed()) if is_backup else response.content
         problems = {}
         for text, excerpt in find(content).items():
-            marker = site.markers[text]
+            marker = audit.markers[text]
             if text not in sent:
                 seen[text].add(role)
             # A response may repeat its own request, except for the values of secret keys.
@@ -98,7 +98,7 @@ def search_responses(site: Site, report: Report) -> None:
                 problems[marker.place] = excerpt
         if PASSWORD_HASH.search(content):
             problems["the rescue password's hash"] = ""
-        if _has_token(site, content):
+        if _has_token(audit, content):
             problems["an access token"] = ""
         if role in LESSEES and request.endpoint.rpc:
             problems |= {f"a message {name}": "" for name in _types(response) & HIDDEN_FROM_LESSEES}
@@ -107,21 +107,21 @@ def search_responses(site: Site, report: Report) -> None:
             examples.setdefault((request.endpoint, place), f"{str(request)[:120]} -> {response.status}: {excerpt}")
     for (endpoint, place), roles in leaks.items():
         report.add("Leaks", f"{endpoint} to {_names(roles)}", place, examples[endpoint, place])
-    for marker in site.markers.values():
+    for marker in audit.markers.values():
         if missing := marker.seen_by - seen[marker.text]:
             report.add("Controls", f"never shown to {_names(missing)}", marker.place)
 
 
-def check_coverage(site: Site, report: Report) -> None:
+def check_coverage(audit: Audit, report: Report) -> None:
     """Checks that the requests are good enough to reach the code behind the endpoints."""
     statuses: dict[Endpoint, dict[Role, set[str]]] = defaultdict(lambda: defaultdict(set))
     succeeded = set()
-    for response in site.client.responses:
+    for response in audit.client.responses:
         endpoint = response.request.endpoint
         statuses[endpoint][response.role].add(response.status)
         if response.is_ok or endpoint.listener == DASHBOARD and response.status == "303" and not endpoint.is_read:
             succeeded.add(endpoint)
-    served = [it for it in site.endpoints if not any("UNIMPLEMENTED" in each for each in statuses[it].values())]
+    served = [it for it in audit.endpoints if not any("UNIMPLEMENTED" in each for each in statuses[it].values())]
     for endpoint in served:
         report.expect("Controls", len(statuses[endpoint]) == len(Role), f"{endpoint} was not called as every role")
     for listener in sorted({it.listener for it in served}):
@@ -173,8 +173,8 @@ def _comparable(response: Response, reference: str) -> str:
     return f"{response.status} {VOLATILE.sub('', text.replace(reference, 'REFERENCE'))}"
 
 
-def _has_token(site: Site, content: bytes) -> bool:
-    return any(token.encode() in content for token in site.client.tokens.values())
+def _has_token(audit: Audit, content: bytes) -> bool:
+    return any(token.encode() in content for token in audit.client.tokens.values())
 
 
 def _types(response: Response) -> set[str]:

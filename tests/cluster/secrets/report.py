@@ -28,11 +28,13 @@ class Report:
         if not condition:
             self.add(section, problem, example=str(example)[:400])
 
-    def print(self, is_verbose: bool) -> None:
+    def text(self, is_verbose: bool) -> str:
+        lines = []
         for section, groups in self._groups.items():
-            print(f"\n## {section} ({len(groups)})")
+            lines.append(f"\n## {section} ({len(groups)})")
             for problem, group in sorted(groups.items()):
                 details = sorted(group.details)
                 if not is_verbose and len(details) > DETAILS_MAX:
                     details[DETAILS_MAX:] = [f"and {len(details) - DETAILS_MAX} more"]
-                print(f"- {problem}", *filter(None, ["; ".join(details), group.example]), sep="\n    ")
+                lines.append("\n    ".join(filter(None, [f"- {problem}", "; ".join(details), group.example])))
+        return "\n".join(lines)

@@ -11,9 +11,9 @@ from tests.testbed.checks import check
 from tests.testbed.redfish import SYSTEMS
 
 from . import policy
+from .audit import Audit, Json
 from .origin import REFUSING, checksum
 from .policy import LESSEES, OPERATORS, OWNERS, STAFF, Kind, Role
-from .site import Json, Site
 
 ADMIN, OWNER, LESSEE, EARLIER, STRANGER = Role.ADMIN, Role.OWNER, Role.LESSEE, Role.EARLIER, Role.STRANGER
 RESOURCE_CLASS = "gold"
@@ -73,13 +73,13 @@ class Resource:
 
 
 class Fixtures:
-    def __init__(self, site: Site) -> None:
-        self.site, self.client = site, site.client
+    def __init__(self, audit: Audit) -> None:
+        self.audit, self.client = audit, audit.client
         self.resources: list[Resource] = []
         #: References to resources of the whole site.
         self.shared: list[References] = []
         self.nodes: dict[str, Resource] = {}
-        self.bmc_password = site.secret("password that the BMC needs")
+        self.bmc_password = audit.secret("password that the BMC needs")
         self.own_error = ""
         self._numbers = itertools.count(1)
 
@@ -143,7 +143,7 @@ class Fixtures:
         node = self.provide(self.enroll("handed-over", lessee=EARLIER))
         self.set_instance_info(node, BY_EARLIER, "handed-over")
         self.deploy(node, BY_EARLIER, "handed-over", "active")
-        self.client.must(EARLIER, "RescueNode", node=node, rescue_password=self.site.secret("rescue password"))
+        self.client.must(EARLIER, "RescueNode", node=node, rescue_password=self.audit.secret("rescue password"))
         self.wait(node, "rescue")
         self.client.must(EARLIER, "UnrescueNode", node=node)
         self.wait(node, "active")
@@ -163,12 +163,12 @@ class Fixtures:
 
     def failed_for_lessee(self) -> None:
         node = self.provide(self.enroll("failed", lessee=LESSEE))
-        target = self.site.signed("redirect of an image", "/missing/target", policy.LESSEE_REDACTED, ())
-        self.site.origin.redirects["/moved"] = target
-        self.deploy_image(node, LESSEE, self.site.origin.url("/moved"), "deploy failed")
-        sums = self.site.signed("missing checksum file", "/missing/sums", policy.LESSEE_REDACTED, ONLY_ADMIN)
-        self.deploy_image(node, LESSEE, self.site.origin.url("/files/unchecked"), "deploy failed", sums)
-        corrupt = self.site.signed("image with a wrong checksum", "/files/bad", policy.LESSEE_REDACTED, ONLY_ADMIN)
+        target = self.audit.signed("redirect of an image", "/missing/target", policy.LESSEE_REDACTED, ())
+        self.audit.origin.redirects["/moved"] = target
+        self.deploy_image(node, LESSEE, self.audit.origin.url("/moved"), "deploy failed")
+        sums = self.audit.signed("missing checksum file", "/missing/sums", policy.LESSEE_REDACTED, ONLY_ADMIN)
+        self.deploy_image(node, LESSEE, self.audit.origin.url("/files/unchecked"), "deploy failed", sums)
+        corrupt = self.audit.signed("image with a wrong checksum", "/files/bad", policy.LESSEE_REDACTED, ONLY_ADMIN)
         self.deploy_image(node, LESSEE, corrupt, "deploy failed")
         # With `http`, the agent downloads the image, and the error is the agent's.
         self.deploy_image(node, LESSEE, corrupt, "deploy failed", image_download_source="http")
@@ -180,8 +180,8 @@ class Fixtures:
         """The owner has updated firmware and staged an image, and then leased the node."""
         node = self.enroll("staged")
         # A simulated BMC reports the text after the last slash as the new version.
-        url = self.site.signed("firmware image", "/files/firmware", policy.OWNER_REDACTED, ONLY_ADMIN) + "&v=/2.0"
-        sums = self.site.signed("firmware checksum file", "/sums/firmware", policy.OWNER_REDACTED, ONLY_ADMIN)
+        url = self.audit.signed("firmware image", "/files/firmware", policy.OWNER_REDACTED, ONLY_ADMIN) + "&v=/2.0"
+        sums = self.audit.signed("firmware checksum file", "/sums/firmware", policy.OWNER_REDACTED, ONLY_ADMIN)
         settings = [{"component": "BIOS", "url": url, "checksum": sums}]
         step = {"interface": "firmware", "step": "update", "args": {"settings": settings}}
         self.client.must(OWNER, "CleanNode", node=node, plugin_steps=[step])
@@ -205,8 +205,8 @@ class Fixtures:
         spec = {"deployment": deployment, "health_check": health}
         name = self.private(BY_SITE, "rollout's name")
         rollout = self.client.must(ADMIN, "CreateRollout", name=name, nodes=[node], spec=spec)["metadata"]["id"]
-        self.site.wait_for(node, "the rollout", lambda status: status["provision_state"] == "active")
-        self.site.cluster.wait_until(
+        self.audit.wait_for(node, "the rollout", lambda status: status["provision_state"] == "active")
+        self.audit.cluster.wait_until(
             lambda: self.client.must(ADMIN, "GetRollout", rollout=rollout)["status"].get("failed_count"),
             "the health check to fail",
         )
@@ -239,14 +239,14 @@ class Fixtures:
         """The conductor serves this deployment's ISO and config drive."""
         node = self.provide(self.enroll_redfish("served-iso"))
         drive = self.config_drive(BY_OWNER, "served")
-        self.deploy_ramdisk(node, boot_iso=f"file://{self.site.cluster.dir}/files/live.iso", config_drive=drive)
+        self.deploy_ramdisk(node, boot_iso=f"file://{self.audit.cluster.dir}/files/live.iso", config_drive=drive)
 
     def awaiting_boot(self) -> None:
         """A `direct` deployment waits for its system's boot report."""
         node = self.provide(self.enroll("awaiting-boot"))
         deployment = self.deployment(BY_OWNER, "booting") | {"boot_timeout_seconds": 1800}
         self.client.must(OWNER, "DeployNode", node=node, deployment=deployment)
-        self.site.wait_for(node, "the last step", lambda it: "started_at" in it["plan"]["steps"][-1])
+        self.audit.wait_for(node, "the last step", lambda it: "started_at" in it["plan"]["steps"][-1])
 
     def retrying(self) -> None:
         """The image's server drops every connection, so the errors are those of the HTTP client."""
@@ -255,14 +255,14 @@ class Fixtures:
         self.client.must(OWNER, "DeployNode", node=node, deployment={"image": image})
 
     def redfish(self) -> None:
-        destination = self.site.url("destination of a BMC's subscription", "/events", policy.OWNER_REDACTED, ())
-        self.site.origin.subscription["Destination"] = destination
+        destination = self.audit.url("destination of a BMC's subscription", "/events", policy.OWNER_REDACTED, ())
+        self.audit.origin.subscription["Destination"] = destination
         self.enroll_redfish("redfish", lessee=LESSEE)
 
     def printing_step(self) -> None:
         """A plug-in has printed its arguments. The next step fails, so that a support bundle has the log."""
         node = self.provide(self.enroll("printing-step", lessee=LESSEE))
-        args = {"password": self.site.secret("password that a step prints"), "url": self.url(BY_LESSEE, "printed URL")}
+        args = {"password": self.audit.secret("password that a step prints"), "url": self.url(BY_LESSEE, "printed URL")}
         steps: list[Json] = [
             {"step": "print", "priority": 55, "args": args},
             {"step": "fail", "priority": 50, "args": {"url": self.url(BY_LESSEE, "URL in a step's error")}},
@@ -274,7 +274,7 @@ class Fixtures:
         node = self.provide(self.enroll_redfish(REFUSING, lessee=LESSEE))
         deployment = {"deploy_interface": "ramdisk", "boot_iso": self.signed(BY_LESSEE, "refused ISO", "/files/iso")}
         self.client.must(LESSEE, "DeployNode", node=node, deployment=deployment)
-        self.site.settle(node, "deploy failed")
+        self.audit.settle(node, "deploy failed")
 
     def spares(self) -> None:
         """Nodes that an allocation could take. Only one belongs to a project."""
@@ -289,19 +289,19 @@ class Fixtures:
         self.client.must(ADMIN, "PrepareImage", image=image, name="prepared")
         for name, path in ("signed-bmc", SYSTEMS), ("signed-bmc-without-scheme", "/other"):
             # The core compares the addresses of BMCs, so they are not sealed.
-            address = self.site.signed(f"address of {name}", path, policy.unsealed(BY_SITE.redacted), OPERATORS)
+            address = self.audit.signed(f"address of {name}", path, policy.unsealed(BY_SITE.redacted), OPERATORS)
             info = {"redfish_address": address if path == SYSTEMS else address.partition("://")[2]}
             self.client.must(ADMIN, "CreateNode", name=name, spec={"driver": "redfish", "driver_info": info})
         # The address is not valid, so the node's error quotes it.
         self.client.must(ADMIN, "ManageNode", node=name)
-        self.site.wait_for(name, "the error", lambda it: it.get("last_error"))
+        self.audit.wait_for(name, "the error", lambda it: it.get("last_error"))
         spec = {
             "description": f"see {self.link(BY_SITE, 'chassis description')}",
             "extra": self.extra(BY_SITE, "chassis"),
         }
         self.shared.append({"chassis": self.client.must(ADMIN, "CreateChassis", spec=spec)["metadata"]["id"]})
         for kind in "deploy_template", "runbook":
-            password = self.site.markers.new(f"{kind}'s step password", policy.MASKED, ONLY_ADMIN)
+            password = self.audit.markers.new(f"{kind}'s step password", policy.MASKED, ONLY_ADMIN)
             args = {"password": password, "url": self.url(BY_SITE, f"{kind}'s step")}
             template: Json = {"kind": kind, "name": TRAIT, "extra": self.extra(BY_SITE, kind)}
             template["steps"] = [{"interface": "deploy", "step": "record", "priority": 50, "args": args}]
@@ -311,7 +311,7 @@ class Fixtures:
 
     def site_settings(self) -> None:
         kind = policy.unsealed(policy.SITE_REDACTED)
-        parameters = f"source={self.site.url('kernel parameters', '/files/x', kind, ONLY_ADMIN)}"
+        parameters = f"source={self.audit.url('kernel parameters', '/files/x', kind, ONLY_ADMIN)}"
         self.client.must(ADMIN, "UpdateSiteSettings", set={"agent.kernel_append_params": parameters})
 
     def inspection_rules(self) -> None:
@@ -329,21 +329,21 @@ class Fixtures:
     # Values with markers
 
     def private(self, by: Author, place: str) -> str:
-        return self.site.markers.new(f"{by.name} {place}", by.private, by.private_seen_by)
+        return self.audit.markers.new(f"{by.name} {place}", by.private, by.private_seen_by)
 
     def redacted(self, by: Author, place: str) -> str:
-        return self.site.markers.new(f"{by.name} {place}", by.redacted, by.redacted_seen_by)
+        return self.audit.markers.new(f"{by.name} {place}", by.redacted, by.redacted_seen_by)
 
     def signed(self, by: Author, place: str, path: str) -> str:
         """For fields that refuse a login. The sweep's invalid requests cover those refusals."""
-        return self.site.signed(f"{by.name} {place}", path, by.redacted, by.redacted_seen_by)
+        return self.audit.signed(f"{by.name} {place}", path, by.redacted, by.redacted_seen_by)
 
     def url(self, by: Author, place: str, path: str = "/files/other") -> str:
-        return self.site.url(f"{by.name} {place}", path, by.redacted, by.redacted_seen_by)
+        return self.audit.url(f"{by.name} {place}", path, by.redacted, by.redacted_seen_by)
 
     def link(self, by: Author, place: str) -> str:
         """Returns a URL for free text, which is not sealed."""
-        return self.site.url(f"{by.name} {place}", "/files/other", policy.unsealed(by.redacted), by.redacted_seen_by)
+        return self.audit.url(f"{by.name} {place}", "/files/other", policy.unsealed(by.redacted), by.redacted_seen_by)
 
     def extra(self, by: Author, place: str) -> Json:
         return {"note": self.private(by, f"{place} extra"), "links": [{"to": self.link(by, f"{place} extra")}]}
@@ -363,8 +363,8 @@ class Fixtures:
     def deployment(self, by: Author, place: str, steps: Iterable[Json] = ()) -> Json:
         name = self.private(by, f"{place} image's path")
         args = {
-            "password": self.site.secret(f"{by.name} {place} step password"),
-            "nested": {"logins": [{"api_token": self.site.secret(f"{by.name} {place} step's nested token")}]},
+            "password": self.audit.secret(f"{by.name} {place} step password"),
+            "nested": {"logins": [{"api_token": self.audit.secret(f"{by.name} {place} step's nested token")}]},
             "url": self.url(by, f"{place} step argument"),
         }
         return {
@@ -392,8 +392,8 @@ class Fixtures:
         if is_complete:
             by, shown = (BY_OWNER, BY_LESSOR) if owner is OWNER else (BY_STRANGER, BY_STRANGER)
             keys = "redfish_password", "ipmi_password", "ipmi_hex_kg_key", "agent_api_token", "snmp_credential"
-            info |= {key: self.site.secret(f"{by.name} driver_info.{key}") for key in keys}
-            info["agent_logins"] = [{"passwd": self.site.secret(f"{by.name} nested secret of driver_info")}]
+            info |= {key: self.audit.secret(f"{by.name} driver_info.{key}") for key in keys}
+            info["agent_logins"] = [{"passwd": self.audit.secret(f"{by.name} nested secret of driver_info")}]
             info["ipmi_username"] = self.private(by, "driver_info.ipmi_username")
             info["agent_mirror"] = self.url(by, "driver_info.agent_mirror")
             for key in "deploy_iso", "deploy_kernel", "deploy_ramdisk":
@@ -402,18 +402,18 @@ class Fixtures:
             spec["extra"] = self.extra(shown, "node")
             spec["description"] = f"see <{self.link(shown, 'description')}>."
         spec = {"driver": "fake", "driver_info": info, "automated_clean": False, **spec}
-        spec |= {key: self.site.projects[role] for key, role in (("owner", owner), ("lessee", lessee)) if role}
+        spec |= {key: self.audit.projects[role] for key, role in (("owner", owner), ("lessee", lessee)) if role}
         created = self.client.must(ADMIN, "CreateNode", name=name, spec=spec, port_addresses=[self.mac_address()])
         node: str = created["metadata"]["id"]
         self.nodes[name] = Resource("node", [node, name], projects)
         self.resources.append(self.nodes[name])
         self.client.must(ADMIN, "ManageNode", node=node)
-        self.site.settle(node, "manageable")
+        self.audit.settle(node, "manageable")
         return node
 
     def enroll_redfish(self, name: str, lessee: Role | None = None) -> str:
         info = {
-            "redfish_address": self.site.origin.url(f"{SYSTEMS}/{name}"),
+            "redfish_address": self.audit.origin.url(f"{SYSTEMS}/{name}"),
             "redfish_auth_type": "basic",
             "redfish_username": self.private(BY_OWNER, "BMC user name"),
             "redfish_password": self.bmc_password,
@@ -427,7 +427,7 @@ class Fixtures:
         return next(it for it in self.resources if it.references[0] == node)
 
     def wait(self, node: str, state: str) -> Json:
-        status = self.site.settle(node, state)
+        status = self.audit.settle(node, state)
         self.remember_revision(node)
         return status
 
@@ -436,7 +436,7 @@ class Fixtures:
 
     def provide(self, node: str) -> str:
         self.client.must(ADMIN, "ProvideNode", node=node)
-        self.site.settle(node, "available")
+        self.audit.settle(node, "available")
         return node
 
     def update(self, node: str, role: Role, **spec: object) -> None:
@@ -444,19 +444,19 @@ class Fixtures:
         self.client.must(role, "UpdateNode", node=node, spec=spec, update_mask=mask)
 
     def lease(self, node: str) -> None:
-        self.update(node, ADMIN, lessee=self.site.projects[LESSEE])
+        self.update(node, ADMIN, lessee=self.audit.projects[LESSEE])
         self.resource(node).projects = {OWNER, LESSEE}
         self.remember_revision(node)
 
     def set_instance_info(self, node: str, by: Author, place: str) -> None:
         place += " instance_info"
         # A real volume is not needed, because no deployment reads this one.
-        volume = _base64(gzip.compress(self.site.secret(f"{by.name} {place}: config drive").encode()))
+        volume = _base64(gzip.compress(self.audit.secret(f"{by.name} {place}: config drive").encode()))
         info = {
             "image_source": self.url(by, f"{place}.image_source"),
             "ks_template": self.url(by, f"{place}.ks_template"),
-            "image_pull_secret": _base64(f"user:{self.site.secret(f'{by.name} {place}: pull secret')}".encode()),
-            "database": {"password": self.site.secret(f"{by.name} {place}: nested password")},
+            "image_pull_secret": _base64(f"user:{self.audit.secret(f'{by.name} {place}: pull secret')}".encode()),
+            "database": {"password": self.audit.secret(f"{by.name} {place}: nested password")},
             "display_name": self.private(by, f"{place}.display_name"),
             "configdrive": volume,
         }
@@ -473,7 +473,7 @@ class Fixtures:
 
     def deploy_ramdisk(self, node: str, **deployment: object) -> None:
         self.client.must(OWNER, "DeployNode", node=node, deployment={"deploy_interface": "ramdisk", **deployment})
-        self.site.settle(node, "active")
+        self.audit.settle(node, "active")
 
     def attach_media(self, node: str, by: Author) -> None:
         url = self.signed(by, "virtual media", f"/files/{self.private(by, 'virtual media path')}")
@@ -492,7 +492,7 @@ class Fixtures:
         create("portgroup", "CreatePortgroup", [name], name=name, properties=properties)
         create("connector", "CreateVolumeConnector", [], type="iqn", connector_id=self.private(by, "connector id"))
         properties = {
-            "auth_password": self.site.secret(f"{by.name} volume target's password"),
+            "auth_password": self.audit.secret(f"{by.name} volume target's password"),
             "portal": self.link(by, "volume target properties"),
         }
         volume = self.private(by, "volume id")
@@ -504,7 +504,7 @@ class Fixtures:
         kinds = policy.redacted(by.role), policy.private(*own)
         by = Author(by.name, by.role, *kinds, OPERATORS | {by.role}, STAFF | own)
         name = self.private(by, "allocation name")
-        spec = {"owner": self.site.projects[by.role], "extra": self.extra(by, "allocation")}
+        spec = {"owner": self.audit.projects[by.role], "extra": self.extra(by, "allocation")}
         created = self.client.must(ADMIN, "CreateAllocation", name=name, node=node, spec=spec)
         self.resources.append(Resource("allocation", [created["metadata"]["id"], name], {by.role}))
 

@@ -14,6 +14,7 @@ from typing import Any
 
 import grpc
 from google.protobuf import json_format, message_factory, text_format
+
 from tests.testbed import web
 from tests.testbed.checks import Failure, check
 from tests.testbed.cluster import Cluster

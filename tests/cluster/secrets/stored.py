@@ -26,30 +26,29 @@ NOT_STORES = {"machines", "input", "step-inputs", "image-cache"}
 CONTROLS = {"api", "stream", "export", "plain.backup", "compressed.backup"}
 
 
-def check_private_values(report: Report) -> None:
-    with Cluster() as cluster:
-        _start(cluster)
-        unsealed, sealed = markers.Markers(), markers.Markers()
-        origin = Origin(cluster)
-        commands = ["node deploy one", "node rebuild one", "rollout apply two", "rollout apply two --rebuild"]
-        for command in commands:
-            _deploy(cluster, f"{command} {_request(cluster, origin, command, sealed)}", sealed)
-        _plant_others(cluster, origin, sealed)
-        _deploy_by_rest(cluster, "three", sealed)
-        cluster.cli("secrets", "rotate")
-        cluster.cli("cluster", "settings", "seal_config_drives=false")
-        _deploy(cluster, f"node deploy control --image=file://{cluster.dir}/input/disk.raw", unsealed)
-        _write_copies(cluster)
-        found: dict[str, set[str]] = {}
-        for path, content in _stored(cluster.dir):
-            for text, excerpt in markers.find(content).items():
-                found.setdefault(path.parts[0], set()).add(text)
-                if text in sealed:
-                    report.add(SECTION, f"{path.parts[0]} has a private value", sealed[text].place, excerpt)
-            report.expect(SECTION, not PASSWORD_HASH.search(content), f"{path.parts[0]} has a password's hash")
-        for store in CONTROLS:
-            missed = unsealed.keys() - found.get(store, set())
-            report.expect("Controls", not missed, f"the search misses an unsealed config drive in {store}", missed)
+def check_private_values(cluster: Cluster, report: Report) -> None:
+    _start(cluster)
+    unsealed, sealed = markers.Markers(), markers.Markers()
+    origin = Origin(cluster)
+    commands = ["node deploy one", "node rebuild one", "rollout apply two", "rollout apply two --rebuild"]
+    for command in commands:
+        _deploy(cluster, f"{command} {_request(cluster, origin, command, sealed)}", sealed)
+    _plant_others(cluster, origin, sealed)
+    _deploy_by_rest(cluster, "three", sealed)
+    cluster.cli("secrets", "rotate")
+    cluster.cli("cluster", "settings", "seal_config_drives=false")
+    _deploy(cluster, f"node deploy control --image=file://{cluster.dir}/input/disk.raw", unsealed)
+    _write_copies(cluster)
+    found: dict[str, set[str]] = {}
+    for path, content in _stored(cluster.dir):
+        for text, excerpt in markers.find(content).items():
+            found.setdefault(path.parts[0], set()).add(text)
+            if text in sealed:
+                report.add(SECTION, f"{path.parts[0]} has a private value", sealed[text].place, excerpt)
+        report.expect(SECTION, not PASSWORD_HASH.search(content), f"{path.parts[0]} has a password's hash")
+    for store in CONTROLS:
+        missed = unsealed.keys() - found.get(store, set())
+        report.expect("Controls", not missed, f"the search misses an unsealed config drive in {store}", missed)
 
 
 def _start(cluster: Cluster) -> None:
@@ -59,7 +58,7 @@ def _start(cluster: Cluster) -> None:
     cluster.serve("nats", ["nats-server", *nats, "--store_dir", cluster.dir / "stream"])
     fake = {"machines_dir": str(cluster.dir / "machines"), "agent_program": str(cluster.programs / "bessemer-agent")}
     (cluster.dir / "steps").mkdir()
-    shutil.copy(Path(__file__).parents[1] / "step-plugin", cluster.dir / "steps")
+    shutil.copy(Path(__file__).with_name("step-plugin"), cluster.dir / "steps")
     fake["steps_dir"] = str(cluster.dir / "steps")
     cluster.start_all(
         cache={"file_roots": [str(cluster.dir / "input")]},

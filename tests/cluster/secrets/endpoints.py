@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool
+
 from tests.testbed.checks import check
 from tests.testbed.cluster import CACHE, REPOSITORY
 from tests.testbed.processes import run
@@ -92,7 +93,8 @@ def routes() -> list[Endpoint]:
 def node_actions() -> list[str]:
     """Returns the values of `{action}` in the dashboard's paths for nodes."""
     states = (REPOSITORY / "crates/domain/src/node/provision_state.rs").read_text()
-    verbs = re.findall(r'= "([\w-]+)"', states.partition('Verb, "verb"')[2].partition("}")[0])
+    variants = re.findall(r"^    (\w+),$", states.partition("pub enum Verb {")[2].partition("\n}")[0], re.MULTILINE)
+    verbs = [re.sub(r"\B(?=[A-Z])", "_", it).lower() for it in variants]
     others = re.findall(r'Self::\w+ => "([a-z-]+)",', (API / "dashboard/node/verb.rs").read_text())
     check("deploy" in verbs and "reboot" in others, "cannot parse the dashboard's actions")
     return sorted(verbs + others, key=lambda action: action == "delete")

@@ -1,4 +1,4 @@
-"""Three members and two conductors with TLS, a baseline, and machines in racks."""
+"""Machines in racks, with a baseline, and the cluster that manages them."""
 
 import json
 import re
@@ -6,11 +6,10 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from ironic.counting_bmc import PASSWORD, USER
+from tests.peers.ironic.counting_bmc import PASSWORD, USER
 from tests.testbed import web
 from tests.testbed.checks import check
 from tests.testbed.cluster import Cluster
-from tests.testbed.processes import kill
 
 from .machine import SETTING, Machine
 
@@ -22,9 +21,10 @@ DEFAULT, WANTED = "Enabled", "Disabled"
 IMAGE = {"component": "bios", "url": f"http://{web.LOOPBACK}/bios.bin", "version": BASELINE}
 
 
-class Lab(Cluster):
-    def __init__(self) -> None:
-        super().__init__(members=3, conductors=2)
+class Racks:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self._running_members = set(cluster.members)
         self.machines: dict[str, Machine] = {}
         # The machine of each changing request, in order of arrival.
         self.journal: list[str] = []
@@ -34,20 +34,20 @@ class Lab(Cluster):
     def add(self, name: str, state: str, version: str = OLD, value: str = DEFAULT) -> Machine:
         """`name` is RACK-ANYTHING, and `state` is `available`, `active` or `observed`."""
         self.states[name] = state
-        self.machines[name] = Machine(self, name, self.journal, version, value, is_on=state != "available")
+        self.machines[name] = Machine(self.cluster, name, self.journal, version, value, is_on=state != "available")
         return self.machines[name]
 
     def launch(self, image: Mapping[str, str] = IMAGE) -> None:
         """Starts the cluster, makes a runbook with `image` the baseline, and enrolls the machines."""
         # On a busy host, only a killed conductor may lose its lease.
-        self.start_all(api={"conductor_lease_milliseconds": 10_000})
+        self.cluster.start_all(api={"conductor_lease_milliseconds": 10_000})
         setting = {"name": SETTING, "value": WANTED}
         update = {"step": "firmware.update", "args": {"settings": [image]}, "priority": 20}
         configure = {"step": "bios.apply_configuration", "args": {"settings": [setting]}, "priority": 10}
-        self.cli("runbook", "create", RUNBOOK, "--steps", json.dumps([update, configure]))
-        self.cli("cluster", "settings", f"firmware.baselines={RUNBOOK}")
+        self.cluster.cli("runbook", "create", RUNBOOK, "--steps", json.dumps([update, configure]))
+        self.cluster.cli("cluster", "settings", f"firmware.baselines={RUNBOOK}")
         for name, machine in self.machines.items():
-            self.wait_until(partial(web.is_listening, machine.emulator_port), f"the emulator of {name}")
+            self.cluster.wait_until(partial(web.is_listening, machine.emulator_port), f"the emulator of {name}")
             info = {"redfish_address": machine.url, "redfish_username": USER, "redfish_password": PASSWORD}
             info |= {"redfish_system_id": machine.system, "bmc_apply_timeout": "5"}
             # The emulator shows no boot progress, so a deployed node's turn lasts this long after its restart.
@@ -55,52 +55,56 @@ class Lab(Cluster):
             info |= {"observe_only": "true"} if self.states[name] == "observed" else {}
             options = [f"--driver-info={key}={value}" for key, value in info.items()]
             options += [f"--trait={RUNBOOK}", f"--extra=rack={name.partition('-')[0]}", "--automated-clean=false"]
-            self.cli("node", "create", f"--name={name}", "--driver=redfish", *options)
-        self.cli("node", "manage", *self.machines, "--wait")
+            self.cluster.cli("node", "create", f"--name={name}", "--driver=redfish", *options)
+        self.cluster.cli("node", "manage", *self.machines, "--wait")
         for name, state in self.states.items():
             verb = ["provide"] if state == "available" else ["adopt", "--deploy-interface=noop"]
-            self.cli("node", *verb, name, "--wait")
+            self.cluster.cli("node", *verb, name, "--wait")
 
     def crash(self, node: str) -> None:
         """Sends SIGKILL to the leader, and to the conductor that has claimed `node`."""
-        conductor = self.json("node", "show", node)["status"]["claim"]["conductor_id"]
-        leader = self.members[self.json("cluster", "status")["status"]["leader_id"] - 1]
-        for service in leader, conductor:
-            kill(self._servers.pop(service))
+        conductor = self.cluster.json("node", "show", node)["status"]["claim"]["conductor_id"]
+        leader = self.cluster.leader()
+        self.cluster.crash(leader)
+        self.cluster.crash(conductor)
+        self._running_members.remove(leader)
 
     def roll_out(self, name: str, *options: str) -> None:
         """Starts a rollout on all machines in their order, so the first one with drift is the canary."""
-        self.cli("rollout", "apply", *self.machines, f"--name={name}", f"--runbook={RUNBOOK}", *options)
+        self.cluster.cli("rollout", "apply", *self.machines, f"--name={name}", f"--runbook={RUNBOOK}", *options)
 
     def outcome(self, rollout: str) -> tuple[str, dict[str, str]]:
         """Waits for the end of a rollout. Returns its state, and that of each node."""
-        self.wait_until(lambda: self.rollout(rollout)["state"] != "running", f"the end of rollout {rollout}")
+        self.cluster.wait_until(lambda: self.rollout(rollout)["state"] != "running", f"the end of rollout {rollout}")
         status = self.rollout(rollout)
         return status["state"], {node["name"]: node["state"] for node in status["nodes"]}
 
     def rollout(self, name: str) -> Any:
-        return self.json("rollout", "status", name)["status"]
+        return self.cluster.json("rollout", "status", name)["status"]
 
     def selected(self, selector: str) -> list[str]:
-        return sorted(node["metadata"]["name"] for node in self.json("node", "list", "--select", selector))
+        return sorted(node["metadata"]["name"] for node in self.cluster.json("node", "list", "--select", selector))
 
     def check_drift(self, **expected: list[str]) -> None:
         """Checks the nodes of each drift in `firmware status`, the selector and each running member's metric."""
-        groups = [group for model in self.json("firmware", "status")["models"] for group in model.get("groups", [])]
+        groups = [
+            group for model in self.cluster.json("firmware", "status")["models"] for group in model.get("groups", [])
+        ]
         for drift in "equal", "different", "unknown":
             nodes = sorted(expected.get(drift, []))
             shown = sorted(node for group in groups if group["drift"] == drift for node in group["nodes"])
-            check_equal(shown, nodes, f"`{drift}` in `firmware status`")
-            check_equal(self.selected(f"drift={drift}"), nodes, f"drift={drift}")
-            for member in self._servers.keys() & self.members:
-                self.wait_until(partial(self._check_metric, member, drift, len(nodes)), "the metric")
+            _check_equal(shown, nodes, f"`{drift}` in `firmware status`")
+            _check_equal(self.selected(f"drift={drift}"), nodes, f"drift={drift}")
+            for member in self._running_members:
+                self.cluster.wait_until(partial(self._check_metric, member, drift, len(nodes)), "the metric")
 
     def _check_metric(self, member: str, drift: str, expected: int) -> bool:
-        text = web.request("GET", self.url(f"{member}/metrics") + "/metrics", tls=self._tls).body.decode()
+        url = self.cluster.url(f"{member}/metrics") + "/metrics"
+        text = web.request("GET", url, tls=self.cluster.trust()).body.decode()
         sample = re.search(rf'^bessemer_api_nodes_by_drift{{drift="{drift}"}} (\d+)$', text, re.MULTILINE)
-        check_equal(int(sample[1]) if sample else 0, expected, f"the count of `{drift}` on {member}")
+        _check_equal(int(sample[1]) if sample else 0, expected, f"the count of `{drift}` on {member}")
         return True
 
 
-def check_equal(found: object, expected: object, subject: str) -> None:
+def _check_equal(found: object, expected: object, subject: str) -> None:
     check(found == expected, f"{subject}: expected {expected}, found {found}")

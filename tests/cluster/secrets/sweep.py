@@ -7,12 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from .audit import is_busy
 from .client import Request, Response
 from .endpoints import DASHBOARD, REST, Endpoint, Stage
 from .fixtures import Fixtures, References, Resource
 from .policy import PROJECTS, Role
 from .requests import Requests
-from .site import is_busy
 
 WORKERS = 6
 PROJECT_OF = {Role.OWNER_READER: Role.OWNER, Role.LESSEE_READER: Role.LESSEE}
@@ -43,13 +43,13 @@ class Pair:
 class Sweep:
     def __init__(self, fixtures: Fixtures) -> None:
         self.pairs: list[Pair] = []
-        self._fixtures, self._site, self._client = fixtures, fixtures.site, fixtures.client
-        self._requests = Requests(self._site)
+        self._fixtures, self._audit, self._client = fixtures, fixtures.audit, fixtures.client
+        self._requests = Requests(self._audit)
         self._unimplemented: set[Endpoint] = set()
 
     def run(self, stage: Stage, roles: Iterable[Role] = Role, nodes: Sequence[str] = ()) -> None:
         """Calls the stage's endpoints. If `nodes` is given, reads ask about no other node."""
-        endpoints = [it for it in self._site.endpoints if it.stage is stage]
+        endpoints = [it for it in self._audit.endpoints if it.stage is stage]
         # Nodes are undeployed and deleted last. REST deletes first, because it has the nested routes.
         last = ("/UndeployNode", "/DeleteNode", "DELETE /v1/nodes/{node}")
         endpoints.sort(key=lambda it: (it.name.endswith(last), stage is Stage.REMOVE and -it.name.count("/")))
@@ -77,7 +77,7 @@ class Sweep:
         cases += [(Role.LESSEE, it, it.references[0]) for it in allocations if it.projects == {Role.EARLIER}]
         cases.append((Role.EARLIER, nodes["handed-over"], nodes["handed-over"].references[0]))
         with ThreadPoolExecutor(WORKERS) as pool:
-            endpoints = [it for it in self._site.endpoints if it.listener in ("api", REST)]
+            endpoints = [it for it in self._audit.endpoints if it.listener in ("api", REST)]
             for future in [pool.submit(self._compare, it, *case) for case in cases for it in endpoints]:
                 future.result()
 
@@ -87,7 +87,7 @@ class Sweep:
         done = threading.Event()
         requests = [
             request
-            for endpoint in self._site.endpoints
+            for endpoint in self._audit.endpoints
             if endpoint.is_stream and endpoint.is_read and endpoint.listener in ("api", DASHBOARD)
             if "{" not in endpoint.name
             for request in self._requests.build(endpoint, {"node": "", "allocation": ""}, self._requests.valid)

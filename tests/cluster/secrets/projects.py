@@ -11,11 +11,11 @@ SECTION = "Projects"
 
 def check_secrets_arrive(fixtures: Fixtures, report: Report) -> None:
     """Secrets must be hidden, and not lost."""
-    site = fixtures.site
-    has_login = any(it.endswith(f":{fixtures.bmc_password}") for it in site.origin.logins)
+    audit = fixtures.audit
+    has_login = any(it.endswith(f":{fixtures.bmc_password}") for it in audit.origin.logins)
     report.expect("Controls", has_login, "the BMC did not get its password")
-    inputs = (site.cluster.dir / "step-inputs").read_text()
-    password = next(it.text for it in site.markers.values() if it.place == "lessee's running step password")
+    inputs = (audit.cluster.dir / "step-inputs").read_text()
+    password = next(it.text for it in audit.markers.values() if it.place == "lessee's running step password")
     report.expect("Controls", password in inputs, "the plug-in did not get its password")
 
 
@@ -48,7 +48,7 @@ def check_reads(fixtures: Fixtures, report: Report) -> None:
 def check_allocations(fixtures: Fixtures, report: Report) -> None:
     """Two nodes of one class are available: the owner's, and one of no project."""
     client, spare = fixtures.client, fixtures.nodes["spare"].references[0]
-    projects = fixtures.site.projects
+    projects = fixtures.audit.projects
     spec = {"resource_class": RESOURCE_CLASS}
 
     def allocate(role: Role, api: str, owner: str = "") -> tuple[str, str]:
@@ -94,7 +94,7 @@ def rebuild_as_new_lessee(fixtures: Fixtures) -> None:
         fixtures.client.rpc(Role.LESSEE, "PreviewOrder", rebuild={"node": name})
         fixtures.client.rpc(Role.LESSEE, "RebuildNode", node=name)
     for name in "handed-over", "handed-over-failed":
-        fixtures.site.settle(name)
+        fixtures.audit.settle(name)
         fixtures.client.rpc(Role.LESSEE, "GetNode", node=name)
         fixtures.client.rest(Role.LESSEE, "GET", f"/v1/nodes/{name}")
 

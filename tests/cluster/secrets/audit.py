@@ -1,4 +1,4 @@
-"""The cluster under test, with its callers and the server that its URLs name."""
+"""The markers of an audit, its callers, and the server that its URLs name. It configures and starts its cluster."""
 
 import shutil
 import time
@@ -20,7 +20,7 @@ SERVICES = ("api", "conductor", CACHE)
 WAIT_SECONDS = 120
 
 
-class Site:
+class Audit:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.markers = Markers()
@@ -54,7 +54,7 @@ class Site:
         cluster = self.cluster
         for name in "files", "steps", "ramdisk/loaders":
             (cluster.dir / name).mkdir(parents=True)
-        shutil.copy(Path(__file__).parents[1] / "step-plugin", cluster.dir / "steps")
+        shutil.copy(Path(__file__).with_name("step-plugin"), cluster.dir / "steps")
         # Simulated machines boot none of these, so any content will do.
         for name in "files/live.iso", "ramdisk/vmlinuz", "ramdisk/initramfs.zst", "ramdisk/loaders/esp.img":
             (cluster.dir / name).write_bytes(disk(name))
