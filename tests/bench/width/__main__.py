@@ -1,13 +1,17 @@
 """Times every feature through each interface, in a fleet that grows from size to size."""
 
 import argparse
-import os
 import re
-from pathlib import Path
 
+import tests.cluster.sdk  # noqa: F401 - It makes `bessemer` importable.
+from tests.peers.ironic import environments
 from tests.testbed import namespace
 
+from . import benchmark
 from .machines import NODES_MAX, RACK
+from .report import report
+from .results import Results
+from .table import ROWS
 
 
 def sizes(text: str) -> list[int]:
@@ -25,8 +29,7 @@ def pattern(text: str) -> re.Pattern[str]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="width", description=__doc__)
-    parser.add_argument("programs", type=Path, help="the directory with Bessemer's programs")
+    parser = argparse.ArgumentParser(prog="scripts/bench width", description=__doc__)
     parser.add_argument("--nodes", type=sizes, metavar="N,N", help="default: 1000,10000, or 1000,100000 with --light")
     parser.add_argument("--light", action="store_true", help="give most nodes no BMC, inventory or system")
     parser.add_argument("--only", type=pattern, default="", metavar="PATTERN", help="a regular expression for rows")
@@ -34,20 +37,13 @@ def main() -> int:
     parser.add_argument("--list", action="store_true", help="print the rows, and run none")
     arguments = parser.parse_args()
 
-    # The helpers that start a site read these variables, the first as they are imported.
-    os.environ |= {"BESSEMER_BIN": str(arguments.programs.resolve()), "SDK_TESTS_ISOLATED": "1"}
-    from . import benchmark, ironic
-    from .report import report
-    from .results import Results
-    from .table import ROWS
-
     rows = [it for it in ROWS if arguments.only.search(it.name)]
     if not rows:
         parser.error("no row matches --only; --list prints them")
     if arguments.list:
         print(*(f"{it.name} {it.feature.scope}" for it in rows), sep="\n")
         return 0
-    ironic_python = ironic.install() if arguments.ironic else None
+    ironic_python = environments.ironic() / "python" if arguments.ironic else None
     # A site's ports are fixed.
     namespace.enter()
     results = Results(arguments.nodes or [1000, 100_000 if arguments.light else 10_000], arguments.light)

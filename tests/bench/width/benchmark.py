@@ -8,6 +8,8 @@ from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 
+from tests.testbed.cluster import Cluster
+
 from . import ironic, rollout
 from .fleet import Fleet
 from .host import Host
@@ -33,7 +35,7 @@ def attempt(name: str, host: Host, results: Results) -> Iterator[None]:
     except Exception as error:
         progress(f"  {name} has FAILED: {type(error).__name__}: {error}")
         results.failed.append(name)
-        host.check_servers()
+        host.cluster.check_servers()
 
 
 def run_rows(rows: Sequence[Row], admin: Context, results: Results) -> None:
@@ -55,8 +57,8 @@ def run_rows(rows: Sequence[Row], admin: Context, results: Results) -> None:
 def run(rows: Sequence[Row], results: Results, ironic_python: Path | None) -> None:
     # Each page is full at every size, and so has the same number of items.
     page = min(PAGE_MAX, results.sizes[0] // 4)
-    with Host() as host:
-        host.launch()
+    with Cluster() as cluster:
+        host = Host(cluster)
         fleet = Fleet(host, results.is_light)
         for size in results.sizes:
             start = time.monotonic()

@@ -9,10 +9,10 @@ from urllib.parse import urlencode
 
 from google.protobuf import descriptor_pool, json_format, message_factory
 from google.protobuf.message import Message
-from tests.testbed.processes import output
-from tests.testbed.redfish import Json
 
 from bessemer import Client
+from tests.testbed.processes import output
+from tests.testbed.redfish import Json
 
 from .connection import LIMIT_SECONDS
 from .row import Call, Context, Has, Request, Step
@@ -33,7 +33,7 @@ def cli(line: str, expected: Expected, may_report_problems: bool = False) -> Cal
         words = shlex.split(context.fill(line))
 
         def request() -> str:
-            result = context.host.run("bessemer", *words, env=context.login.env)
+            result = context.host.cluster.run("bessemer", *words, env=context.login.env)
             return output(result, int(may_report_problems and result.returncode == 1)) + result.stderr
 
         return request
@@ -135,6 +135,6 @@ def until(condition: Call) -> Step:
             condition(context)
             return True
 
-        context.host.wait_until(holds, f"`{condition.expected.pattern}`")
+        context.host.cluster.wait_until(holds, f"`{condition.expected.pattern}`")
 
     return step

@@ -16,15 +16,15 @@ RESTORE = f"init --address {ADDRESS} --restore site.backup --keys site/etc/join.
 
 @contextmanager
 def restored_copy(host: Host) -> Iterator[Login]:
-    host.cli("cluster", "backup", "site.backup")
+    host.cluster.cli("cluster", "backup", "site.backup")
     with ExitStack() as owner:
-        host.serve("drill", [host.programs / "bessemer", *RESTORE.split()])
-        owner.callback(host.stop, "drill")
+        host.cluster.serve("drill", [host.cluster.programs / "bessemer", *RESTORE.split()])
+        owner.callback(host.cluster.stop, "drill")
 
         def is_ready() -> bool:
-            host.check_servers()
-            return "\nready\n" in host.log("drill")
+            host.cluster.check_servers()
+            return "\nready\n" in host.cluster.log("drill")
 
         wait_until(is_ready, "the restore", LIMIT_SECONDS)
-        token_file = Path(re.findall(r"token: (\S+)", host.log("drill"))[0])
+        token_file = Path(re.findall(r"token: (\S+)", host.cluster.log("drill"))[0])
         yield Login(owner, ADDRESS, token_file.with_name("ca.pem"), token_file.read_text().strip())

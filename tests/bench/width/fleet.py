@@ -9,9 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
-from tests.testbed.checks import check, wait_until
-from tests.testbed.redfish import Json
-
 from bessemer.v1.allocation_pb2 import (
     AllocateNodesRequest,
     AllocationSpec,
@@ -29,6 +26,8 @@ from bessemer.v1.node_pb2 import (
     NodeVerbRequest,
     SetNodeAlertRequest,
 )
+from tests.testbed.checks import check, wait_until
+from tests.testbed.redfish import Json
 
 from . import writer
 from .connection import LIMIT_SECONDS
@@ -55,7 +54,7 @@ class Fleet:
     def __init__(self, host: Host, is_light: bool) -> None:
         self.host, self.sdk = host, host.admin.sdk
         # Light machines are never powered on, so they can share their files.
-        self._light_directory = str(host.machine("light")) if is_light else ""
+        self._light_directory = str(host.cluster.machine("light")) if is_light else ""
         self.machines: list[Machine] = []
         self._allocations: list[str] = []
         self._configure()
@@ -77,8 +76,8 @@ class Fleet:
             for number in range(len(self.machines), size)
         ]
         for batch in batches(added, BATCH):
-            file = self.host.write("nodes.json", json.dumps({"nodes": [it.record() for it in batch]}))
-            self.host.cli("node", "import", file)
+            file = self.host.cluster.write("nodes.json", json.dumps({"nodes": [it.record() for it in batch]}))
+            self.host.cluster.cli("node", "import", file)
         nodes, system = (
             self.sdk.nodes,
             DeploymentSpec(
@@ -128,7 +127,7 @@ class Fleet:
 
     def _configure(self) -> None:
         host = self.host
-        (host.dir / "user-data").write_bytes(USER_DATA)
+        (host.cluster.dir / "user-data").write_bytes(USER_DATA)
         image = {"component": "BIOS", "version": "3.0", "url": f"{MOCK_URL}/bios/3.0"}
         baseline = [
             {"step": "firmware.update", "args": {"settings": [image]}},
@@ -136,24 +135,24 @@ class Fleet:
             {"step": "management.apply_settings", "args": {"ntp_servers": ["ntp.example.org"]}},
         ]
         for name, steps in (BASELINE, baseline), (LIGHT_RUNBOOK, [{"step": "wait", "args": {"seconds": 1}}]):
-            host.cli("runbook", "create", name, "--steps", json.dumps(steps))
+            host.cluster.cli("runbook", "create", name, "--steps", json.dumps(steps))
         settings = {
             "firmware.baselines": BASELINE,
             "ironic_networking.url": f"{MOCK_URL}/switches",
             "ironic_networking.idle_network": "access/native_vlan=99",
             "ironic_networking.provisioning_network": "access/native_vlan=10",
         }
-        host.cli("cluster", "settings", *(f"{key}={value}" for key, value in settings.items()))
-        host.cli("node", "create", f"--name={writer.NODE}", "--driver=manual-management")
+        host.cluster.cli("cluster", "settings", *(f"{key}={value}" for key, value in settings.items()))
+        host.cluster.cli("node", "create", f"--name={writer.NODE}", "--driver=manual-management")
 
     def _record_console(self) -> Path:
         """Adds a `fake` node and returns its console, because the mock BMCs have no serial console."""
         host = self.host
-        node = host.json("node", "create", f"--name={CONSOLE_NODE}", "--driver=fake", "--automated-clean=false")
+        node = host.cluster.json("node", "create", f"--name={CONSOLE_NODE}", "--driver=fake", "--automated-clean=false")
         for words in ["manage"], ["provide"], ["deploy", *DEPLOYMENT]:
-            host.cli("node", *words, CONSOLE_NODE, "--wait")
-        host.cli("node", "console", CONSOLE_NODE, "--record=on")
-        return host.machine(node["metadata"]["id"]) / "console.log"
+            host.cluster.cli("node", *words, CONSOLE_NODE, "--wait")
+        host.cluster.cli("node", "console", CONSOLE_NODE, "--record=on")
+        return host.cluster.machine(node["metadata"]["id"]) / "console.log"
 
     def _fill_console_log(self) -> None:
         def is_recorded() -> bool:
@@ -161,7 +160,7 @@ class Fleet:
                 console.write("[  OK  ] Started a service of the tenant's system.\n" * 50)
             return len(self.sdk.logs.GetConsoleLog(GetConsoleLogRequest(node=CONSOLE_NODE)).lines) >= CONSOLE_LINES
 
-        self.host.wait_until(is_recorded, "the console log")
+        self.host.cluster.wait_until(is_recorded, "the console log")
 
     def _order(self, verb: str, machines: Sequence[Machine], submit: Callable[[str], object]) -> None:
         """Uses the SDK, which outwaits a site that is busy with the earlier orders. The command would give up."""
@@ -174,7 +173,7 @@ class Fleet:
     def _wait_for(self, verb: str) -> None:
         deadline = time.monotonic() + LIMIT_SECONDS
         while busy := [it for it, count in self.status().provision_states.items() if count and _is_busy(it)]:
-            self.host.check_servers()
+            self.host.cluster.check_servers()
             check(time.monotonic() < deadline, f"nodes stay in {busy}")
             time.sleep(0.1)
         for node in self.sdk.nodes.ListNodes(ListNodesRequest(filter=NodeFilter(selector="failed"), page_size=1)).nodes:

@@ -1,15 +1,14 @@
 """The site under test, with a connection to each of its interfaces."""
 
-import os
 import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
 
 import grpc
-from sdk.init_site import ADDRESS, Site
-from tests.testbed.web import is_listening
 
 from bessemer import Client
+from tests.testbed.cluster import REPOSITORY, SITE_ADDRESS, Cluster
+from tests.testbed.web import is_listening
 
 from .connection import LIMIT_SECONDS, Connection
 from .machines import MOCK_PORT
@@ -39,21 +38,23 @@ class Login:
         self.sdk = owner.enter_context(client)
 
 
-class Host(Site):
-    def __init__(self) -> None:
-        super().__init__()
-        self.cli_seconds = LIMIT_SECONDS
-        # The temporary files of a restore and of Ironic are then deleted with the site.
-        self.env["TMPDIR"] = str(self.dir)
+class Host:
+    """Starts a site of one host in `cluster`, with the mocks of its BMCs."""
 
-    def launch(self) -> None:
-        self.serve("mocks", [sys.executable, "-BP", "-m", "width.mocks"], {"PYTHONPATH": os.environ["PYTHONPATH"]})
-        self.wait_until(lambda: is_listening(MOCK_PORT), "the BMCs to listen")
-        super().launch()
-        self.admin = Login(self, ADDRESS, self.ca_file, self.issue_token("bench"))
-        self.wait_until(lambda: is_listening(4222, ADDRESS), "NATS to listen")
-        self.subscriber = self.enter_context(closing(Subscriber(ADDRESS, self.etc)))
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        cluster.cli_seconds = LIMIT_SECONDS
+        # The temporary files of a restore and of Ironic are then deleted with the site.
+        cluster.env["TMPDIR"] = str(cluster.dir)
+        cluster.serve("mocks", [sys.executable, "-BP", "-m", f"{__package__}.mocks"], {"PYTHONPATH": str(REPOSITORY)})
+        cluster.wait_until(lambda: is_listening(MOCK_PORT), "the BMCs to listen")
+        cluster.start_site()
+        # A busy host must not cost the conductor its lease.
+        cluster.cli("cluster", "settings", "conductor_lease_milliseconds=60000")
+        self.admin = Login(cluster, SITE_ADDRESS, cluster.ca_file, cluster.issue_token("bench"))
+        cluster.wait_until(lambda: is_listening(4222, SITE_ADDRESS), "NATS to listen")
+        self.subscriber = cluster.enter_context(closing(Subscriber(SITE_ADDRESS, cluster.dir / "site/etc")))
 
     def tenant(self, project: str) -> Login:
-        token = self.json("token", "issue", project, "--role=operator", f"--project={project}")["token"]
-        return Login(self, ADDRESS, self.ca_file, token)
+        token = self.cluster.json("token", "issue", project, "--role=operator", f"--project={project}")["token"]
+        return Login(self.cluster, SITE_ADDRESS, self.cluster.ca_file, token)

@@ -11,7 +11,6 @@ from pathlib import Path
 
 from tests.testbed import web
 from tests.testbed.cluster import REPOSITORY
-from tests.testbed.processes import run
 from tests.testbed.redfish import Json
 
 from .connection import LIMIT_SECONDS, REST_HEADERS, Connection
@@ -24,25 +23,19 @@ from .values import identifiers
 PEER = REPOSITORY / "tests/peers/ironic"
 
 
-def install() -> Path:
-    """Returns the interpreter of the environment that the suite `ironic` uses too."""
-    packages = "ironic==39.0.0", "python-ironicclient==6.3.0"
-    return Path(run(PEER / "environment", "ironic", *packages, seconds=LIMIT_SECONDS).strip(), "python")
-
-
 @contextmanager
 def started(python: Path, ours: Context) -> Iterator[Context]:
     """Starts and fills Ironic. It ends with the site."""
     host = ours.host
     with ExitStack() as owner:
         port = web.reserve_port(owner)
-        host.serve("ironic", [python, PEER / "peer.py", str(port), "sleep", "infinity"])
-        host.wait_until(lambda: web.is_listening(port), "Ironic to listen")
+        host.cluster.serve("ironic", [python, PEER / "peer.py", str(port), "sleep", "infinity"])
+        host.cluster.wait_until(lambda: web.is_listening(port), "Ironic to listen")
         client = HTTPConnection(web.LOOPBACK, port, timeout=LIMIT_SECONDS)
         peer = replace(
             ours, rest=owner.enter_context(closing(Connection(client, REST_HEADERS))), values=dict(ours.values)
         )
-        host.wait_until(lambda: peer.rest.json("GET", "/v1/drivers")["drivers"], "Ironic's conductor")
+        host.cluster.wait_until(lambda: peer.rest.json("GET", "/v1/drivers")["drivers"], "Ironic's conductor")
         _fill(ours, peer)
         peer.values |= identifiers(ours.fleet, peer.rest)
         yield peer
@@ -59,7 +52,7 @@ def _fill(ours: Context, peer: Context) -> None:
     fleet = ours.fleet
     used = [fleet.sampled(it) for it in (SAMPLE, SERVICED, SPARE)]
     _enroll(peer, used[0])
-    (file,) = ours.host.dir.glob("ironic-*/ironic.sqlite")
+    (file,) = ours.host.cluster.dir.glob("ironic-*/ironic.sqlite")
     with closing(sqlite3.connect(file, timeout=60)) as database, database:
         database.row_factory = sqlite3.Row
         _copy(database, [it for it in fleet.machines if it not in used])

@@ -1,9 +1,8 @@
 """The steps that keep a firmware rollout waiting for the release of its canaries."""
 
-from tests.testbed.checks import check
-
 from bessemer.v1.node_pb2 import GetNodeRequest
 from bessemer.v1.rollout_pb2 import GetRolloutRequest, ListRolloutsRequest, Rollout, SteerRolloutRequest
+from tests.testbed.checks import check
 
 from .calls import grpc
 from .machines import BASELINE, BULK_MAX, IN_ROLLOUT, LIGHT_RUNBOOK

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from tests.testbed.checks import check
+from tests.testbed.cluster import REPOSITORY
 
 from .connection import Connection
 
@@ -27,9 +28,9 @@ Span = tuple[float, float]
 @contextmanager
 def writing(login: "Login") -> Iterator[list[Span]]:
     """Writes during the block. Afterwards, the list has the span of each write."""
-    command = [sys.executable, "-P", "-m", __name__, login.address, login.ca_file]
+    command = [sys.executable, "-m", __name__, login.address, login.ca_file]
     spans: list[Span] = []
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=REPOSITORY) as process:
         assert process.stdin and process.stdout
         print(login.token, file=process.stdin, flush=True)
         check(process.stdout.readline(), "the concurrent writer did not start")

@@ -11,8 +11,10 @@ DELETE_NEW: list[Step] = [reaches("$new", "manageable"), cli("node delete $new -
 
 
 def write_login(context: Context) -> None:
-    context.host.write("password", "factory\n")
-    context.host.write("factory.csv", context.fill("name,Serial Number,Factory Password\n$new,$new_serial,factory\n"))
+    context.host.cluster.write("password", "factory\n")
+    context.host.cluster.write(
+        "factory.csv", context.fill("name,Serial Number,Factory Password\n$new,$new_serial,factory\n")
+    )
 
 
 FEATURES = [

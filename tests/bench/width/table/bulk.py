@@ -21,13 +21,13 @@ DELETE = cli("node delete --select extra.pool=new --yes", NEW)
 
 def write_import(context: Context) -> None:
     records = [Machine(IMPORTED + it).record() for it in range(context.values["imported"])]
-    context.host.write("import.json", json.dumps({"nodes": records}))
+    context.host.cluster.write("import.json", json.dumps({"nodes": records}))
 
 
 def write_manifests(context: Context) -> None:
     """In several files, because one may have at most 32 MiB."""
     documents = [json.dumps(context.fleet.manifest(it)) for it in context.fleet.machines[-BULK_MAX:]]
-    files = [context.host.write(f"fleet-{part}.yaml", "\n---\n".join(documents[part::4])) for part in range(4)]
+    files = [context.host.cluster.write(f"fleet-{part}.yaml", "\n---\n".join(documents[part::4])) for part in range(4)]
     context.values["manifests"] = " ".join(f"-f {it}" for it in files)
 
 

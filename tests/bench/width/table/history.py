@@ -1,8 +1,7 @@
 """Events, backups and restores."""
 
-from tests.testbed.redfish import Json
-
 from bessemer import Client
+from tests.testbed.redfish import Json
 
 from ..calls import cli, dashboard, replayed, rest, rpc, sdk
 from ..drill import RESTORE
@@ -16,7 +15,7 @@ BACKUP = cli("cluster backup site.backup", r"[0-9a-f]{64}")
 
 def remove_export(context: Context) -> None:
     """The command would otherwise compare the new export with the old one."""
-    (context.host.dir / "events.jsonl").unlink()
+    (context.host.cluster.dir / "events.jsonl").unlink()
 
 
 def verify(client: Client, _: Json) -> str:

@@ -1,9 +1,8 @@
 """Pages, and reads of the whole fleet."""
 
-from tests.testbed.redfish import Json
-
 from bessemer import Client
 from bessemer.v1.node_pb2 import ListNodesRequest
+from tests.testbed.redfish import Json
 
 from ..calls import cli, dashboard, metrics, rest, rpc, sdk
 from ..row import Feature, Has, Scope

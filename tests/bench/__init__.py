@@ -1,0 +1,1 @@
+"""The benchmarks that are Python programs. scripts/bench starts them."""
