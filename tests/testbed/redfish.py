@@ -58,6 +58,13 @@ class System:
         if kind not in ("ForceOff", "GracefulShutdown"):
             self.power_on()
 
+    def take_boot_target(self) -> str:
+        """Returns the target of a boot that begins, and ends an override that is valid only once."""
+        target = self.boot["Target"] if self.boot["Enabled"] != "Disabled" else "None"
+        if self.boot["Enabled"] == "Once":
+            self.boot |= {"Target": "None", "Enabled": "Disabled"}
+        return target
+
     def properties(self) -> Json:
         """Returns properties to merge into the system's resource, such as `UUID`."""
         return {}

@@ -8,7 +8,7 @@ The connection comes from the OS_* variables, and the key from ~/.ssh/id_ed25519
 import sys
 from pathlib import Path
 
-import openstack  # type: ignore[import-not-found]
+import openstack
 
 name, kernel, initramfs, address = sys.argv[1:]
 baremetal = openstack.connect().baremetal

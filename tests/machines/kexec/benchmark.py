@@ -4,6 +4,8 @@ The agent is running (fast track) and the image is staged. The firmware waits in
 during the set-up. Ironic is not run: the first line's peer is its one firmware boot alone, which is
 a lower bound. The login's peer is that boot, and the time that the system took here from its first
 line to the login after a firmware boot.
+
+It needs root and Debian 12, and the programs in BESSEMER_BIN.
 """
 
 import argparse
@@ -17,12 +19,15 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-from deployment import Site
-from images import image
-from server import KERNEL_LINE
 from tests.testbed.checks import check
+from tests.testbed.vm.disks import image_options
 from tests.testbed.vm.lab import Lab
-from tests.testbed.vm.ramdisks import COMMON, Ramdisks
+from tests.testbed.vm.ramdisks import COMMON, Ramdisks, building
+from tests.testbed.vm.server import Server
+
+from .deployment import Deployment, deploy_options
+from .images import image
+from .recorder import KERNEL_LINE
 
 BENCH = "time-to-active"
 # The agent prints this just before the system call that starts the loaded kernel.
@@ -39,35 +44,35 @@ class Measured:
 
 
 def measure(lab: Lab, ramdisk: Path, disk: Path, firmware_seconds: float, *, with_kexec: bool) -> Measured:
-    site = Site(lab, ramdisk)
-    site.verb("stage", *site.image_options(disk), "--wait")
-    check(site.status().get("staged_image"), "the image is not staged")
-    site.server.firmware_seconds = firmware_seconds
-    site.order("deploy", *site.deploy_options(disk), *(["--kexec"] if with_kexec else []))
-    first_line, login = site.expect(KERNEL_LINE).at, site.log_in()
-    site.wait_for_operation()
-    site.wait_for_cloud_init()
-    boots = sum(it >= site.ordered_at for it in site.server.firmware_starts)
-    check(boots == (0 if with_kexec else 1), f"the firmware started {boots} times: {site.steps()}")
+    deployment = Deployment(Server(lab, ramdisk))
+    deployment.verb("stage", *image_options(disk), "--wait")
+    check(deployment.server.status().get("staged_image"), "the image is not staged")
+    deployment.recorder.firmware_seconds = firmware_seconds
+    deployment.order("deploy", *deploy_options(disk), *(["--kexec"] if with_kexec else []))
+    first_line, login = deployment.expect(KERNEL_LINE).at, deployment.log_in()
+    deployment.wait_for_operation()
+    deployment.wait_for_cloud_init()
+    boots = sum(it >= deployment.ordered_at for it in deployment.recorder.firmware_starts)
+    check(boots == (0 if with_kexec else 1), f"the firmware started {boots} times: {deployment.steps()}")
     if with_kexec:
-        print_profile(site, first_line)
-    return Measured(first_line - site.ordered_at, login - site.ordered_at, boots)
+        print_profile(deployment, first_line)
+    return Measured(first_line - deployment.ordered_at, login - deployment.ordered_at, boots)
 
 
-def print_profile(site: Site, first_line: float) -> None:
-    start = site.ordered_at
+def print_profile(deployment: Deployment, first_line: float) -> None:
+    start = deployment.ordered_at
     steps = [["step", "starts at", "takes"]]
-    for step in site.steps():
+    for step in deployment.steps():
         began, ended = (datetime.fromisoformat(step[it]).timestamp() for it in ("started_at", "finished_at"))
         steps.append([f"{step['interface']}.{step['name']}", f"{began - start:.2f} s", f"{ended - began:.2f} s"])
     print_table(steps)
 
-    last = [it for it in site.server.lines("bessemer_agent", start) if it.at < first_line][-1]
+    last = [it for it in deployment.recorder.lines("bessemer_agent", start) if it.at < first_line][-1]
     # The jump can overtake the process that copies the agent's log to the console.
     event = "The agent jumps" if JUMP_LINE in last.text else "The agent's line about its jump was lost. Its last one is"
     print(f"{event} at {last.at - start:.2f} s. The first line follows {first_line - last.at:.2f} s later.\n")
 
-    requests = site.server.requests(start)
+    requests = deployment.recorder.requests(start)
     rows = [["BMC request", "at", "takes"]]
     for it in requests:
         path = re.sub(r"^/redfish/v1/|/Actions/\w+", "", it.path)
@@ -99,18 +104,21 @@ def print_results(results: dict[str, Measured], firmware_seconds: float) -> None
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="tests/machines/kexec/bench", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python3 -m tests.machines.kexec.benchmark", description=__doc__)
     parser.add_argument("--firmware-seconds", type=float, default=120, metavar="SECONDS", help="default: 120")
     parser.add_argument("--only", choices=["kexec", "firmware"], help="run one case, and print no ratios")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep logs and disks here")
     arguments = parser.parse_args()
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
     # Test clusters would otherwise get the threads of a larger host.
     os.environ.setdefault("TOKIO_WORKER_THREADS", str(len(os.sched_getaffinity(0))))
 
     results = {}
     with Ramdisks() as ramdisks, tempfile.TemporaryDirectory(prefix="bessemer-kexec-") as temporary:
         directory = (arguments.keep or Path(temporary)).resolve()
-        ramdisk, disk = ramdisks.get(COMMON), image("grub")
+        with building():
+            ramdisk = ramdisks.get(COMMON)
+        disk = image("grub")
         print(f"The image has {disk.stat().st_size >> 20} MiB of data.\n")
         for name in [arguments.only] if arguments.only else ["kexec", "firmware"]:
             print(f"vm-{name}", file=sys.stderr)

@@ -4,9 +4,9 @@ import fcntl
 import hashlib
 from pathlib import Path
 
+from tests.testbed import tools
 from tests.testbed.cluster import REPOSITORY, TARGET
-from tests.testbed.processes import run
-from tests.testbed.vm.ramdisks import BUILD_SECONDS
+from tests.testbed.vm.ramdisks import build
 
 HERE = Path(__file__).resolve().parent
 CACHE = (TARGET / "kexec").resolve()
@@ -18,11 +18,6 @@ DEBIAN_12, DEBIAN_13 = "bookworm", "trixie"
 def root_archive(release: str) -> Path:
     """Returns the files that all images of a release share. Its first call needs a Debian mirror."""
     return _cached(f"{release}.tar", ROOT_INPUTS, HERE / "build-root", release)
-
-
-def build_root_archives() -> None:
-    for release in DEBIAN_12, DEBIAN_13:
-        root_archive(release)
 
 
 def image(layout: str, release: str = DEBIAN_12) -> Path:
@@ -39,5 +34,6 @@ def _cached(name: str, inputs: list[Path], *command: str | Path) -> Path:
         if not path.exists():
             for outdated in CACHE.glob(f"*.{name}"):
                 outdated.unlink()
-            run(*command, path, seconds=BUILD_SECONDS)
+            tools.packages("mmdebstrap:mmdebstrap", "systemctl:systemd", "mkfs.xfs:xfsprogs")
+            build(*command, path)
     return path

@@ -1,4 +1,4 @@
-"""Follows docs/guides/getting-started.md to an SSH login. `run` starts this in namespaces of its own."""
+"""Follows docs/guides/getting-started.md to an SSH login. The test starts this in namespaces of its own."""
 
 import hashlib
 import os
@@ -6,15 +6,15 @@ import re
 import shlex
 import shutil
 import ssl
-import subprocess
 import sys
 from pathlib import Path
 
-from reader import Reader
-from tests.testbed.checks import Failure, check, check_contains
+from tests.testbed.checks import check, check_contains
 from tests.testbed.cluster import REPOSITORY
 from tests.testbed.processes import Processes, run
 from tests.testbed.web import is_listening
+
+from .reader import Reader
 
 GUIDE = REPOSITORY / "docs/guides/getting-started.md"
 # The host's addresses on the two networks of docs/examples/virtual-server, and the machine's.
@@ -34,7 +34,7 @@ def substitutions(sushy: Path) -> dict[str, str]:
     """
     return {
         r"apt install (\./bessemer_)": r"dpkg --path-include='/usr/share/doc/*' --install \1",
-        # `run` has installed these packages and sushy-tools. The replacements check that.
+        # The test has installed these packages and sushy-tools. The replacements check that.
         r"apt install --no-install-recommends": "dpkg --status >/dev/null",
         r"python3 -m venv --system-site-packages (\S+)": rf"ln -s {shlex.quote(str(sushy))} \1",
         r"(\S+/pip) install (sushy-tools==\S+)": r"\1 freeze | grep -x \2",
@@ -211,14 +211,11 @@ def main(work: Path, package: Path, image: Path, sushy: Path, processes: Process
 
 if __name__ == "__main__":
     if os.getppid() != 1 or len(sys.argv) != 5:
-        sys.exit("start this scenario with tests/site/first_hour/run")
-    work, package, image, sushy_emulator = map(Path, sys.argv[1:])
-    try:
-        with Processes(work / "logs") as processes:
-            try:
-                main(work, package, image, sushy_emulator.parents[1], processes)
-            finally:
-                for log in SERVER.glob("*.log"):
-                    shutil.copy(log, processes.dir)
-    except (Failure, subprocess.TimeoutExpired) as error:
-        sys.exit(f"first-hour: {error}")
+        sys.exit("only test_first_hour.py may start this program")
+    work, package, image, sushy = map(Path, sys.argv[1:])
+    with Processes(work / "logs") as processes:
+        try:
+            main(work, package, image, sushy, processes)
+        finally:
+            for log in SERVER.glob("*.log"):
+                shutil.copy(log, processes.dir)

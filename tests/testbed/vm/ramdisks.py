@@ -4,11 +4,14 @@ import fcntl
 import hashlib
 import os
 import shutil
-from collections.abc import Iterable, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cache
 from pathlib import Path
 
+from .. import tools
 from ..cluster import BIN, REPOSITORY, TARGET
+from ..namespace import online
 from ..processes import run
 
 BUILD_SECONDS = 1800
@@ -30,6 +33,28 @@ COMMON: Options = (
 )
 
 
+@contextmanager
+def building() -> Iterator[None]:
+    """Gives the builders of ramdisks and images their tools, current package lists and the network."""
+    _prepare_builds()
+    with online():
+        yield
+
+
+def build(*command: str | Path) -> str:
+    """Runs a builder that must succeed, and returns its standard output."""
+    with building():
+        return run(*command, seconds=BUILD_SECONDS)
+
+
+@cache
+def _prepare_builds() -> None:
+    tools.packages("depmod:kmod", "cpio:cpio", "zstd:zstd", "xz:xz-utils", "objcopy:binutils", "xorriso:xorriso")
+    tools.packages("mcopy:mtools", "mkfs.vfat:dosfstools", "sfdisk:fdisk", "sgdisk:gdisk", "qemu-img:qemu-utils")
+    tools.apt_install()
+    PACKAGES.mkdir(parents=True, exist_ok=True)
+
+
 class Ramdisks(ExitStack):
     """A cache by the content of the agent, the builder and the options.
 
@@ -49,7 +74,7 @@ class Ramdisks(ExitStack):
         self.packages, self._agent, self._builder, self._directory = packages, agent, builder, directory
 
     def get(self, options: Options) -> Path:
-        """Returns the builder's output directory, which the caller must not change."""
+        """Returns the builder's output directory, which the caller must not change. See `building`."""
         ramdisk = self._claim_generation() / _digest(options)
         with open(ramdisk.with_suffix(".lock"), "a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)

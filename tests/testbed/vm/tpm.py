@@ -1,5 +1,6 @@
 """A TPM 2.0, emulated by swtpm, that keeps its state across power cycles."""
 
+from .. import tools
 from ..processes import Process, kill, run
 from ..web import is_listening
 from .lab import Lab
@@ -14,6 +15,8 @@ class Tpm:
     """Serves either a machine or tpm2-tools, never both at once."""
 
     def __init__(self, lab: Lab) -> None:
+        library = "/usr/lib/x86_64-linux-gnu/libtss2-tcti-swtpm.so.0:libtss2-tcti-swtpm0"
+        tools.packages("swtpm:swtpm", "tpm2_nvdefine:tpm2-tools", library)
         self._lab = lab
         self._process: Process | None = None
         (lab.dir / "tpm").mkdir()

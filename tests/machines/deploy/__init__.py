@@ -1,0 +1,1 @@
+"""Deployments of small systems, with sushy-tools as the BMC."""

@@ -1,0 +1,1 @@
+"""Deployments of Debian that start the system by kexec."""

@@ -1,0 +1,1 @@
+"""Cleaning and deployment by the stock playbooks of Ironic."""

@@ -1,0 +1,1 @@
+"""The deploy ramdisk and its builder."""

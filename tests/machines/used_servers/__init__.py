@@ -1,0 +1,1 @@
+"""Machines that are as untidy as second-hand servers."""

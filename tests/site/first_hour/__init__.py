@@ -1,0 +1,1 @@
+"""The guide Getting started, from the Debian package to a login."""
