@@ -1,16 +1,31 @@
-"""Collects each `ReleaseCase` once for each of its releases, as CLASS_RELEASE."""
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
 
 import pytest
-from harness.releases import FROZEN, ReleaseCase
+
+from tests.testbed import tools
+
+from .harness import needs
+from .harness.cluster import FrozenCluster
+from .harness.releases import read_json
+
+pytest.register_assert_rewrite(f"{__package__}.checks")
 
 
-def pytest_pycollect_makeitem(collector: pytest.Module, name: str, obj: object) -> list[pytest.Class] | None:
-    if not isinstance(obj, type) or not issubclass(obj, ReleaseCase) or hasattr(obj, "frozen"):
-        return None
-    classes = []
-    for release in obj.releases:
-        case = type(f"{name}_{release}", (obj,), {"frozen": FROZEN / release, "__module__": obj.__module__})
-        # pytest looks the class up in its module.
-        setattr(collector.obj, case.__name__, case)
-        classes.append(collector.ihook.pytest_pycollect_makeitem(collector=collector, name=case.__name__, obj=case))
-    return classes
+@pytest.fixture(scope="session", autouse=True)
+def packages() -> None:
+    tools.packages(*needs.PACKAGES)
+
+
+@pytest.fixture
+def cluster() -> Iterator[FrozenCluster]:
+    """Replaces the testbed's fixture, because frozen data keeps the configuration that it was made with."""
+    with FrozenCluster() as opened:
+        yield opened
+
+
+@pytest.fixture
+def facts(sample: Path) -> Any:
+    """A module's fixture `sample` is a directory of the release."""
+    return read_json(sample / "facts.json")

@@ -3,8 +3,7 @@
 
 Refuses to overwrite any file, and to freeze the working tree unless `scripts/test --status` passes.
 A part added to a finished release gets its own checksum file.
-Needs cargo, tar, zstd, protoc, libfaketime and the tools that behaviour/run lists. See
-docs/contributing/releases.md.
+Needs root and cargo, and installs its other tools. See docs/contributing/releases.md.
 """
 
 import argparse
@@ -19,12 +18,14 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from behaviour import generate as behaviour
-from harness import checksums
-from harness.cluster import Cluster
-from harness.releases import FROZEN, INPUTS, RELEASES, REPOSITORY, write_json
-from interfaces import cli, config, proto, routes, rust, sdk, variables
-from samples import (
+sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
+
+from tests.release.compat.behaviour import generate as behaviour
+from tests.release.compat.harness import checksums, needs
+from tests.release.compat.harness.cluster import FrozenCluster
+from tests.release.compat.harness.releases import FROZEN, INPUTS, RELEASES, write_json
+from tests.release.compat.interfaces import cli, config, proto, routes, rust, sdk, variables
+from tests.release.compat.samples import (
     access,
     deployments,
     host_storage,
@@ -40,11 +41,13 @@ from samples import (
     three_hosts,
     upgraded,
 )
+from tests.testbed import namespace, tools
+from tests.testbed.cluster import REPOSITORY
 
 
 @dataclass(frozen=True)
 class Job:
-    cluster: Cluster
+    cluster: FrozenCluster
     # The source tree of the release.
     source: Path
     # The release's directory, with the parts that are already frozen.
@@ -93,7 +96,9 @@ def freeze_sdk(job: Job) -> None:
 
 
 def freeze_rust(job: Job) -> None:
-    (job.output / "api.rs").write_text(rust.describe(job.source))
+    # cargo may have to download crates.
+    with namespace.online():
+        (job.output / "api.rs").write_text(rust.describe(job.source))
 
 
 def freeze_behaviour(job: Job) -> None:
@@ -209,13 +214,14 @@ def freeze(
     programs: Path, source: Path, release: Path, only: Collection[str], earlier: Mapping[str, Path] = {}
 ) -> None:
     refuse_to_overwrite(release, only)
+    tools.packages(*needs.PACKAGES)
     parts = {name: part for name, part in PARTS.items() if name in only}
     is_finished = (release / checksums.NAME).exists()
 
     for part, (generate, names) in parts.items():
         print(f"freezing {part}", flush=True)
         # A part that fails leaves nothing behind.
-        with Cluster(programs) as cluster, tempfile.TemporaryDirectory() as scratch:
+        with FrozenCluster(programs) as cluster, tempfile.TemporaryDirectory() as scratch:
             output = Path(scratch)
             generate(Job(cluster, source, release, output, earlier))
             if is_finished:
@@ -237,4 +243,6 @@ def install(source: Path, target: Path) -> None:
 
 
 if __name__ == "__main__":
+    # The samples have fixed ports.
+    namespace.enter()
     main()

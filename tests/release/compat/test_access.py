@@ -2,89 +2,102 @@
 
 import tomllib
 
-from harness import clock
-from harness.cluster import API, Cluster, address
-from harness.compare import regressions
-from harness.releases import ReleaseCase
+import pytest
+
+from .checks import assert_compatible, for_releases
+from .harness import clock
+from .harness.cluster import API, REFUSED, address
+from .harness.compare import regressions
+from .harness.releases import RELEASES
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases(*RELEASES)]
 
 TLS = {"certificate_file": "member-1.pem", "key_file": "member-1-key.pem", "ca_file": "ca.pem"}
 TARGET = {"BESSEMER_API": f"https://{address(API)}", "BESSEMER_CA_FILE": "ca.pem"}
 CONTEXTS = {"BESSEMER_CONTEXTS_FILE": "contexts.toml"}
-REFUSED = 2
 
 # The only node in data.tar.zst that the project team-a owns.
 NODE = "enroll-1"
 
 
-class Access(ReleaseCase):
-    def setUp(self):
-        self.cluster = self.enterContext(Cluster())
-        self.cluster.unpack(self.frozen / "access.tar.zst")
-        self.cluster.unpack(self.frozen / "data.tar.zst")
-        self.cluster.env |= clock.soon_after(self.cluster.dir / "ca.pem")
+@pytest.fixture
+def cluster(cluster, frozen):
+    cluster.unpack(frozen / "access.tar.zst")
+    cluster.unpack(frozen / "data.tar.zst")
+    cluster.env |= clock.soon_after(cluster.dir / "ca.pem")
+    return cluster
 
-    def start(self, **settings):
-        self.cluster.start("api", **settings)
-        # The member must exit cleanly.
-        self.addCleanup(self.cluster.stop, "api")
 
-    def start_with_tls(self):
-        self.start(tls=TLS, token_file="tokens", image_caches=[])
+def start(cluster, **settings):
+    cluster.start("api", **settings)
+    # The member must exit cleanly.
+    cluster.callback(cluster.stop, "api")
 
-    def use_token(self, name):
-        self.cluster.client_env = TARGET | {"BESSEMER_TOKEN_FILE": f"{name}.token"}
 
-    def change_node(self, description, status=0):
-        self.cluster.cli("node", "set", NODE, "--description", description, status=status)
+def start_with_tls(cluster):
+    start(cluster, tls=TLS, token_file="tokens", image_caches=[])
 
-    def assert_acts_as(self, actor):
-        self.change_node(f"changed by {actor}")
-        self.assertIn(actor, self.cluster.json("node", "history", NODE)[-1]["actor"])
 
-    def test_tokens_keep_role_project_and_expiry(self):
-        cli = self.cluster.cli
-        self.start_with_tls()
+def use_token(cluster, name):
+    cluster.client_env = TARGET | {"BESSEMER_TOKEN_FILE": f"{name}.token"}
 
-        self.use_token("ada")  # admin
-        self.assert_acts_as("ada")
-        cli("cluster", "snapshot")
 
-        self.use_token("otto")  # operator, expires in the future
-        self.assert_acts_as("otto")
-        cli("cluster", "snapshot", status=REFUSED)
+def change_node(cluster, description, status=0):
+    cluster.cli("node", "set", NODE, "--description", description, status=status)
 
-        self.use_token("rita")  # reader
-        self.assertGreater(len(self.cluster.json("node", "list")), 1)
-        self.change_node("changed by rita", status=REFUSED)
 
-        self.use_token("paula")  # operator of the project team-a
-        self.assertEqual(cli("node", "list", "-o", "name").split(), [NODE])
-        cli("node", "maintenance", "on", NODE, "--reason", "test")
+def assert_acts_as(cluster, actor):
+    change_node(cluster, f"changed by {actor}")
+    assert actor in cluster.json("node", "history", NODE)[-1]["actor"]
 
-        self.use_token("edgar")  # admin, expired
-        cli("node", "list", status=REFUSED)
 
-        self.cluster.client_env = TARGET | {"BESSEMER_TOKEN": (self.cluster.dir / "rita.token").read_text().strip()}
-        cli("node", "list")
-        self.cluster.client_env = TARGET
-        cli("node", "list", status=REFUSED)
+def test_tokens_keep_role_project_and_expiry(cluster):
+    cli = cluster.cli
+    start_with_tls(cluster)
 
-    def test_contexts_select_cluster_and_credentials(self):
-        self.start_with_tls()
-        self.cluster.client_env = CONTEXTS
-        self.assert_acts_as("otto")
-        self.cluster.client_env = CONTEXTS | {"BESSEMER_CONTEXT": "by-certificate"}
-        self.assert_acts_as("carl")
-        self.cluster.cli("cluster", "snapshot", status=REFUSED)
+    use_token(cluster, "ada")  # admin
+    assert_acts_as(cluster, "ada")
+    cli("cluster", "snapshot")
 
-    def test_context_supplies_actor(self):
-        self.start()
-        self.cluster.client_env = CONTEXTS | {"BESSEMER_CONTEXT": "plain"}
-        self.assert_acts_as("clara")
+    use_token(cluster, "otto")  # operator, expires in the future
+    assert_acts_as(cluster, "otto")
+    cli("cluster", "snapshot", status=REFUSED)
 
-    def test_rewriting_contexts_file_keeps_its_content(self):
-        file = self.cluster.dir / "contexts.toml"
-        frozen = tomllib.loads(file.read_text())
-        self.cluster.client_env = CONTEXTS
-        self.cluster.cli("context", "use", "plain")
-        self.assert_compatible(regressions(frozen | {"current": "plain"}, tomllib.loads(file.read_text())))
+    use_token(cluster, "rita")  # reader
+    assert len(cluster.json("node", "list")) > 1
+    change_node(cluster, "changed by rita", status=REFUSED)
+
+    use_token(cluster, "paula")  # operator of the project team-a
+    assert cli("node", "list", "-o", "name").split() == [NODE]
+    cli("node", "maintenance", "on", NODE, "--reason", "test")
+
+    use_token(cluster, "edgar")  # admin, expired
+    cli("node", "list", status=REFUSED)
+
+    cluster.client_env = TARGET | {"BESSEMER_TOKEN": (cluster.dir / "rita.token").read_text().strip()}
+    cli("node", "list")
+    cluster.client_env = TARGET
+    cli("node", "list", status=REFUSED)
+
+
+def test_contexts_select_cluster_and_credentials(cluster):
+    start_with_tls(cluster)
+    cluster.client_env = CONTEXTS
+    assert_acts_as(cluster, "otto")
+    cluster.client_env = CONTEXTS | {"BESSEMER_CONTEXT": "by-certificate"}
+    assert_acts_as(cluster, "carl")
+    cluster.cli("cluster", "snapshot", status=REFUSED)
+
+
+def test_context_supplies_actor(cluster):
+    start(cluster)
+    cluster.client_env = CONTEXTS | {"BESSEMER_CONTEXT": "plain"}
+    assert_acts_as(cluster, "clara")
+
+
+def test_rewriting_contexts_file_keeps_its_content(cluster):
+    file = cluster.dir / "contexts.toml"
+    frozen = tomllib.loads(file.read_text())
+    cluster.client_env = CONTEXTS
+    cluster.cli("context", "use", "plain")
+    assert_compatible(regressions(frozen | {"current": "plain"}, tomllib.loads(file.read_text())))

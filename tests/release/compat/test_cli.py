@@ -1,11 +1,15 @@
 """The programs still parse every released command, flag and argument."""
 
-import copy
-import subprocess
+import functools
 
-from harness.cluster import Cluster
-from harness.releases import NEWEST, ReleaseCase, read_json
-from interfaces import cli
+import pytest
+
+from .checks import assert_compatible, for_releases
+from .harness.cluster import FrozenCluster
+from .harness.releases import NEWEST, read_json
+from .interfaces import cli, help_text
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases(NEWEST)]
 
 POWER = "bessemer node power"
 
@@ -27,48 +31,57 @@ PLANTED = {
 }
 
 
-class CommandLines(ReleaseCase):
-    releases = (NEWEST,)
+@pytest.fixture(scope="module")
+def run():
+    """Keeps the results, because the tests share most probes."""
+    with FrozenCluster() as cluster:
+        yield functools.cache(cluster.run)
 
-    # Results by command line. The tests share most probes.
-    probes = {}
 
-    def setUp(self):
-        self.cluster = self.enterContext(Cluster())
-        self.listing = read_json(self.frozen / "cli.json")
+@pytest.fixture
+def listing(frozen):
+    return read_json(frozen / "cli.json")
 
-    def run_program(self, *words):
-        if words not in self.probes:
-            self.probes[words] = self.cluster.run(*words)
-        return self.probes[words]
 
-    def subset(self, command):
-        return copy.deepcopy({name: self.listing[name] for name in ("bessemer", command)})
+def subset(listing, command):
+    return {name: listing[name] for name in ("bessemer", command)}
 
-    def test_command_lines_parse(self):
-        self.assertLessEqual(set(cli.PROGRAMS), set(self.listing))
-        self.assert_compatible(cli.regressions(self.listing, self.run_program))
 
-    def test_detects_planted_changes(self):
-        for name, (command, plant) in PLANTED.items():
-            with self.subTest(name):
-                listing = self.subset(command)
-                plant(listing[command])
-                self.assertTrue(cli.regressions(listing, self.run_program))
+def test_help_lists_only_and_all_commands(run, listing):
+    """freeze.py finds the commands in this way."""
+    for group in "bessemer", "bessemer node", "bessemer port":
+        shown = help_text.parse(run(*group.split(), "--help").stdout).commands
+        assert [name for name in shown if not cli.Parser(run, f"{group} {name}").accepts()] == []
+        assert {it.rpartition(" ")[2] for it in listing if it.rpartition(" ")[0] == group} <= set(shown)
 
-    def test_detects_removed_command(self):
-        listing = self.subset(POWER)
-        listing["bessemer node removed"] = listing.pop(POWER)
-        self.assertEqual(cli.regressions(listing, self.run_program), ["bessemer node removed is missing"])
 
-    def test_allows_renamed_flag_with_hidden_alias(self):
-        """Simulates a release that had `--old` for what is now `--filename`, which is required and has `-f`."""
+def test_command_lines_parse(run, listing):
+    assert set(cli.PROGRAMS) <= set(listing)
+    assert_compatible(cli.regressions(listing, run))
 
-        def run_with_alias(*words: str) -> subprocess.CompletedProcess[str]:
-            return self.run_program(*(word.replace("--old", "--filename") for word in words))
 
-        listing = self.subset("bessemer apply")
-        apply = listing["bessemer apply"]
-        apply["flags"]["--old"], apply["required"] = apply["flags"].pop("--filename"), [["--old"]]
-        self.assertEqual(cli.regressions(listing, run_with_alias), [])
-        self.assertTrue(cli.regressions(listing, self.run_program))
+@pytest.mark.parametrize("change", PLANTED)
+def test_detects_planted_changes(run, listing, change):
+    command, plant = PLANTED[change]
+    listing = subset(listing, command)
+    plant(listing[command])
+    assert cli.regressions(listing, run)
+
+
+def test_detects_removed_command(run, listing):
+    listing = subset(listing, POWER)
+    listing["bessemer node removed"] = listing.pop(POWER)
+    assert cli.regressions(listing, run) == ["bessemer node removed is missing"]
+
+
+def test_allows_renamed_flag_with_hidden_alias(run, listing):
+    """Simulates a release that had `--old` for what is now `--filename`, which is required and has `-f`."""
+
+    def run_with_alias(*words):
+        return run(*(word.replace("--old", "--filename") for word in words))
+
+    listing = subset(listing, "bessemer apply")
+    apply = listing["bessemer apply"]
+    apply["flags"]["--old"], apply["required"] = apply["flags"].pop("--filename"), [["--old"]]
+    assert cli.regressions(listing, run_with_alias) == []
+    assert cli.regressions(listing, run)

@@ -1,16 +1,19 @@
-"""Feature level 8 converts the disks and systems that level 7 has recorded."""
+"""Feature level 8 converts the disks and systems that level 7 has recorded. Later samples need no conversion."""
 
-import hashlib
+import re
 
-from harness.releases import ReleaseCase, read_json
-from harness.sealed import SealedCluster
-from samples.common import MIB, origin
-from samples.level_7 import USER_DATA, Sample
+import pytest
 
-# isort: split
 from tests.testbed.processes import kill
 
-FAILED, REFUSED = 1, 2
+from .checks import assert_runs_image, change_system, disk, for_releases, has_user_data, read_disk
+from .harness import sealed
+from .harness.cluster import FAILED, REFUSED
+from .samples.common import MIB, origin
+from .samples.level_7 import USER_DATA, Sample
+from .samples.oracle import feature_level
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases("37c133d1")]
 
 HELD = ("surveyed", "written", "rebuilding")
 WITH_CHOSEN_DISK = ("writing", "written", "rebuilding")
@@ -19,170 +22,139 @@ AT_REST = ("hinted", "unhinted", "adopted", "root-replaced", "disk-replaced", "d
 DECOY = "a-disk"
 
 
-class Cluster(SealedCluster):
-    """Keeps its processes by name, so that a test can end a resumed agent."""
-
-    def __init__(self):
-        self.spawned = {}
-        super().__init__()
-
-    def spawn(self, name, *arguments, **options):
-        self.spawned[name] = super().spawn(name, *arguments, **options)
-        return self.spawned[name]
+@pytest.fixture
+def sample(frozen):
+    return frozen / "level-7"
 
 
-class Level8Disks(ReleaseCase):
-    # The samples of later releases need no conversion.
-    releases = ("37c133d1",)
+@pytest.fixture
+def cluster(sample):
+    with sealed.open_sample(sample) as cluster:
+        cluster.enter_context(origin())
+        cluster.start("api", data_dir="snapshot")
+        cluster.start("image-cache")
+        cluster.start("conductor")
+        cluster.wait_until(lambda: feature_level(cluster) >= 8, "feature level 8")
+        yield cluster
 
-    def setUp(self):
-        sample = self.frozen / "level-7"
-        self.cluster = self.enterContext(Cluster())
-        self.cluster.open_sample(sample)
-        self.facts = read_json(sample / "facts.json")
-        self.nodes = read_json(sample / "expected.json")["admin"]["nodes"]
-        self.insert_disk = Sample(self.cluster).insert_disk
-        self.enterContext(origin())
-        self.cluster.start("api", data_dir="snapshot")
-        self.cluster.start("image-cache")
-        self.cluster.start("conductor")
-        self.cluster.wait_until(lambda: self.level() >= 8, "feature level 8")
 
-    def level(self):
-        return int(self.cluster.json("cluster", "status")["versions"]["feature_level"])
+def status_of(cluster, node):
+    return cluster.json("node", "show", node)["status"]
 
-    def status(self, node):
-        return self.cluster.json("node", "show", node)["status"]
 
-    def disk(self, node, bay):
-        return self.cluster.machine(self.nodes[node]["metadata"]["id"]) / f"{bay}.img"
+def add_decoy(cluster, node):
+    """Adds a blank disk that a node without a record would choose, also by the hint `<in> -disk`."""
+    Sample(cluster).insert_disk(node, DECOY)
+    with open(disk(cluster, node, DECOY), "r+b") as file:
+        file.truncate(disk(cluster, node, "disk").stat().st_size)
 
-    def read(self, node, bay, size):
-        with open(self.disk(node, bay), "rb") as disk:
-            return disk.read(size)
 
-    def add_decoy(self, node):
-        """Adds a blank disk that a node without a record would choose, also by the hint `<in> -disk`."""
-        self.insert_disk(node, DECOY)
-        with open(self.disk(node, DECOY), "r+b") as disk:
-            disk.truncate(self.disk(node, "disk").stat().st_size)
+def assert_blank(cluster, node, *bays):
+    for bay in bays:
+        assert not any(read_disk(cluster, node, bay, MIB)), f"{bay} of {node} is not blank"
 
-    def change_system(self, node):
-        """Makes another write of the same image visible."""
-        with open(self.disk(node, "disk"), "r+b") as disk:
-            disk.seek(self.facts["image_bytes"] - 7)
-            disk.write(b"changed")
 
-    def assert_blank(self, node, *bays):
-        for bay in bays:
-            self.assertFalse(any(self.read(node, bay, MIB)), f"{bay} of {node} is not blank")
+def assert_report(cluster, node, **outcomes):
+    media = cluster.json("node", "erase-report", node)["media"]
+    expected = [(f"{node}-{name}", outcome) for name, outcome in outcomes.items()]
+    assert sorted((it["serial"], it["outcome"]) for it in media) == sorted(expected)
 
-    def assert_has_user_data(self, node):
-        self.assertTrue(self.read(node, "data", len(USER_DATA)) == USER_DATA, f"{node} has lost its data")
 
-    def assert_runs_image(self, node):
-        self.assertEqual(self.cluster.state(node), "active", node)
-        written = self.read(node, "disk", self.facts["image_bytes"])
-        # A config drive adds the second entry to the partition table.
-        image = written[:462] + bytes(16) + written[478:]
-        self.assertEqual(hashlib.sha256(image).hexdigest(), self.facts["image_sha256"], node)
+def test_deployments_finish_and_rebuild_on_their_disks(cluster, facts):
+    assert {cluster.state(node) for node in HELD} == {"deploy hold"}
+    assert cluster.state("writing") in ("wait call-back", "deploying")
+    change_system(cluster, facts, "rebuilding")
+    for node in WITH_CHOSEN_DISK:
+        add_decoy(cluster, node)
+    agents = {node: sealed.resume_agent(cluster, node) for node in UNFINISHED}
+    with cluster.caller("red"):
+        cluster.verbs(" ".join(HELD), "unhold")
+    Sample(cluster).await_operations("writing")
+    for node in UNFINISHED:
+        assert_runs_image(cluster, facts, node)
+        change_system(cluster, facts, node)
+        # The conductor powers off only the agents that it has started.
+        kill(agents[node])
 
-    def assert_report(self, node, **outcomes):
-        media = self.cluster.json("node", "erase-report", node)["media"]
-        expected = [(f"{node}-{name}", outcome) for name, outcome in outcomes.items()]
-        self.assertCountEqual([(it["serial"], it["outcome"]) for it in media], expected)
+    add_decoy(cluster, "surveyed")
+    with cluster.caller("red"):
+        cluster.verbs(" ".join(UNFINISHED), "rebuild --reset deploy-steps")
+    for node in UNFINISHED:
+        assert_runs_image(cluster, facts, node)
+        assert_blank(cluster, node, DECOY)
+    for node in ("surveyed", "writing", "written"):
+        assert_blank(cluster, node, "data")
+    assert has_user_data(cluster, "rebuilding")
 
-    def test_deployments_finish_and_rebuild_on_their_disks(self):
-        cluster = self.cluster
-        self.assertEqual({cluster.state(node) for node in HELD}, {"deploy hold"})
-        self.assertIn(cluster.state("writing"), ("wait call-back", "deploying"))
-        self.change_system("rebuilding")
-        for node in WITH_CHOSEN_DISK:
-            self.add_decoy(node)
-        for node in UNFINISHED:
-            cluster.resume_agent(node)
-        with cluster.caller("red"):
-            cluster.verbs(" ".join(HELD), "unhold")
-        Sample(cluster).await_operations("writing")
-        for node in UNFINISHED:
-            self.assert_runs_image(node)
-            self.change_system(node)
-            # The conductor powers off only the agents that it has started.
-            kill(cluster.spawned[f"agent-{node}"])
 
-        self.add_decoy("surveyed")
-        with cluster.caller("red"):
-            cluster.verbs(" ".join(UNFINISHED), "rebuild --reset deploy-steps")
-        for node in UNFINISHED:
-            self.assert_runs_image(node)
-            self.assert_blank(node, DECOY)
-        for node in ("surveyed", "writing", "written"):
-            self.assert_blank(node, "data")
-        self.assert_has_user_data("rebuilding")
+def test_repair_after_snapshot_and_restart(cluster, facts, subtests):
+    check_snapshot_and_restart(cluster)
+    # These share a cluster to save time.
+    with subtests.test("cleaning"):
+        check_cleaning(cluster)
+    with subtests.test("replaced root disks"):
+        check_replaced_root_disks(cluster, facts)
+    with subtests.test("deployment without cleaning"):
+        check_deployment_without_cleaning(cluster, facts)
+    with cluster.caller("audrey"):
+        cluster.verify_tip(facts["tip"])
 
-    def test_repair_after_snapshot_and_restart(self):
-        self.check_snapshot_and_restart()
-        # These share a cluster to save time.
-        for check in self.check_cleaning, self.check_replaced_root_disks, self.check_deployment_without_cleaning:
-            with self.subTest(check.__name__):
-                check()
-        with self.cluster.caller("audrey"):
-            self.cluster.cli("event", "verify", "--against", self.facts["tip"])
 
-    def check_snapshot_and_restart(self):
-        def records():
-            # The conductor may claim a node again at any time.
-            return {node: self.status(node) | {"claim": None} for node in AT_REST}
+def check_snapshot_and_restart(cluster):
+    def records():
+        # The conductor may claim a node again at any time.
+        return {node: status_of(cluster, node) | {"claim": None} for node in AT_REST}
 
-        before = records()
-        self.cluster.cli("cluster", "snapshot")
-        self.cluster.stop("api")
-        self.cluster.start("api", data_dir="snapshot")
-        self.assertGreaterEqual(self.level(), 8)
-        self.assertEqual(records(), before)
+    before = records()
+    cluster.cli("cluster", "snapshot")
+    cluster.stop("api")
+    cluster.start("api", data_dir="snapshot")
+    assert feature_level(cluster) >= 8
+    assert records() == before
 
-    def check_cleaning(self):
-        cluster = self.cluster
-        for node in ("disk-replaced", "disk-removed"):
-            self.assertEqual(cluster.state(node), "clean failed")
-            self.assertTrue(any(self.read(node, "disk", 512)), node)
-        self.insert_disk("disk-replaced", "data", USER_DATA, serial="new")
-        cluster.verbs("disk-replaced", "manage", "provide")
-        status = self.status("disk-replaced")
-        self.assertEqual(status["provision_state"], "available")
-        self.assert_blank("disk-replaced", "disk", "data")
-        self.assert_report("disk-replaced", disk="erased", new="erased", data="skipped")
-        self.assertRegex("\n".join(status["warnings"]), "unerased.*serial disk-replaced-data")
 
-        # The conversion must not take an empty bay for a replacement.
-        cluster.verbs("disk-removed", "manage")
-        cluster.verbs("disk-removed", "provide", status=FAILED)
-        self.assertEqual(self.status("disk-removed")["failure_reason"], "DISKS_MISSING")
-        self.assert_blank("disk-removed", "disk")
-        self.assert_report("disk-removed", disk="erased", data="failed")
+def check_cleaning(cluster):
+    for node in ("disk-replaced", "disk-removed"):
+        assert cluster.state(node) == "clean failed"
+        assert any(read_disk(cluster, node, "disk", 512)), node
+    Sample(cluster).insert_disk("disk-replaced", "data", USER_DATA, serial="new")
+    cluster.verbs("disk-replaced", "manage", "provide")
+    status = status_of(cluster, "disk-replaced")
+    assert status["provision_state"] == "available"
+    assert_blank(cluster, "disk-replaced", "disk", "data")
+    assert_report(cluster, "disk-replaced", disk="erased", new="erased", data="skipped")
+    assert re.search("unerased.*serial disk-replaced-data", "\n".join(status["warnings"]))
 
-    def check_replaced_root_disks(self):
-        cluster = self.cluster
-        cluster.verbs("root-replaced", "abort", status=REFUSED)
-        # Its hint is the serial number of the disk that has left, and excludes the replacement.
-        cluster.verbs("root-replaced", "rebuild", status=FAILED)
-        self.assertEqual(self.status("root-replaced")["failure_reason"], "ROOT_DISK_CHANGED")
-        self.assert_blank("root-replaced", "disk")
-        cluster.verbs("root-replaced", "rebuild --root-device serial=root-replaced-new")
+    # The conversion must not take an empty bay for a replacement.
+    cluster.verbs("disk-removed", "manage")
+    cluster.verbs("disk-removed", "provide", status=FAILED)
+    assert status_of(cluster, "disk-removed")["failure_reason"] == "DISKS_MISSING"
+    assert_blank(cluster, "disk-removed", "disk")
+    assert_report(cluster, "disk-removed", disk="erased", data="failed")
 
-        self.insert_disk("unhinted", "disk", serial="new")
-        cluster.verbs("unhinted", "rebuild")
-        for node in ("root-replaced", "unhinted"):
-            self.assert_runs_image(node)
-            self.assert_has_user_data(node)
 
-    def check_deployment_without_cleaning(self):
-        for node in ("hinted", "adopted"):
-            self.add_decoy(node)
-            self.change_system(node)
-        self.cluster.command("node set hinted adopted --automated-clean false")
-        self.cluster.verbs("hinted adopted", "undeploy", "deploy --image tiny")
-        for node in ("hinted", "adopted"):
-            self.assert_runs_image(node)
-            self.assert_blank(node, DECOY)
-            self.assert_has_user_data(node)
+def check_replaced_root_disks(cluster, facts):
+    cluster.verbs("root-replaced", "abort", status=REFUSED)
+    # Its hint is the serial number of the disk that has left, and excludes the replacement.
+    cluster.verbs("root-replaced", "rebuild", status=FAILED)
+    assert status_of(cluster, "root-replaced")["failure_reason"] == "ROOT_DISK_CHANGED"
+    assert_blank(cluster, "root-replaced", "disk")
+    cluster.verbs("root-replaced", "rebuild --root-device serial=root-replaced-new")
+
+    Sample(cluster).insert_disk("unhinted", "disk", serial="new")
+    cluster.verbs("unhinted", "rebuild")
+    for node in ("root-replaced", "unhinted"):
+        assert_runs_image(cluster, facts, node)
+        assert has_user_data(cluster, node), node
+
+
+def check_deployment_without_cleaning(cluster, facts):
+    for node in ("hinted", "adopted"):
+        add_decoy(cluster, node)
+        change_system(cluster, facts, node)
+    cluster.command("node set hinted adopted --automated-clean false")
+    cluster.verbs("hinted adopted", "undeploy", "deploy --image tiny")
+    for node in ("hinted", "adopted"):
+        assert_runs_image(cluster, facts, node)
+        assert_blank(cluster, node, DECOY)
+        assert has_user_data(cluster, node), node

@@ -1,14 +1,18 @@
 """From each frozen data directory and backup, the current build reaches the state that 0.4.0 did."""
 
 import json
-import tempfile
-from pathlib import Path
 
-from harness.compare import regressions
-from harness.old_layout import in_old_layout
-from harness.releases import BIN, FROZEN, ReleaseCase, before, decompress, read_json
-from samples import oracle
-from test_conversion import LEVEL
+import pytest
+
+from tests.testbed.cluster import BIN
+
+from .checks import LEVEL, assert_compatible, for_releases
+from .harness.compare import regressions
+from .harness.old_layout import in_old_layout
+from .harness.releases import FROZEN, RELEASES, before, decompress, read_json
+from .samples import oracle
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases(*RELEASES)]
 
 ORACLE = FROZEN / "2ab018ff/oracle"
 
@@ -71,21 +75,19 @@ def remove_data_labels(state):
                 parent.pop(key, None)
 
 
-class OracleStates(ReleaseCase):
-    def test_conversion_reaches_the_state_of_the_oracle(self):
-        frozen = {(it["release"], it["archive"], it["path"]): it for it in read_json(ORACLE / "index.json")}
-        target = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        fixtures = list(oracle.fixtures(self.frozen))
-        self.assertTrue(fixtures)
-        for fixture in fixtures:
-            with self.subTest(fixture.stem(fixture.paths[0])):
-                for entry in oracle.record_isolated(BIN, LEVEL, target, fixture):
-                    old = frozen[entry["release"], entry["archive"], entry["path"]]
-                    self.assertEqual(entry["tip"], old["tip"])
-                    late_keys = reported(ORACLE, old) | reported(target, entry)
-                    expected, found = state_of(ORACLE, old, late_keys), state_of(target, entry, late_keys)
-                    allow_for_the_order(entry, expected, found)
-                    remove_early_urls(expected)
-                    remove_data_labels(expected)
-                    remove_data_labels(found)
-                    self.assert_compatible(regressions(expected, found) or regressions(found, expected))
+def test_conversion_reaches_the_state_of_the_oracle(frozen, tmp_path, subtests):
+    index = {(it["release"], it["archive"], it["path"]): it for it in read_json(ORACLE / "index.json")}
+    fixtures = list(oracle.fixtures(frozen))
+    assert fixtures
+    for fixture in fixtures:
+        with subtests.test(fixture.stem(fixture.paths[0])):
+            for entry in oracle.record(BIN, LEVEL, tmp_path, fixture):
+                old = index[entry["release"], entry["archive"], entry["path"]]
+                assert entry["tip"] == old["tip"]
+                late_keys = reported(ORACLE, old) | reported(tmp_path, entry)
+                expected, found = state_of(ORACLE, old, late_keys), state_of(tmp_path, entry, late_keys)
+                allow_for_the_order(entry, expected, found)
+                remove_early_urls(expected)
+                remove_data_labels(expected)
+                remove_data_labels(found)
+                assert_compatible(regressions(expected, found) or regressions(found, expected))

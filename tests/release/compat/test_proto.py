@@ -1,12 +1,18 @@
 """No released protobuf definition has disappeared or changed."""
 
 import tempfile
-import unittest
 from pathlib import Path
 
-from harness.compare import regressions
-from harness.releases import NEWEST, REPOSITORY, ReleaseCase, read_json
-from interfaces import proto
+import pytest
+
+from tests.testbed.cluster import REPOSITORY
+
+from .checks import assert_compatible, for_releases
+from .harness.compare import regressions
+from .harness.releases import NEWEST, read_json
+from .interfaces import proto
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel]
 
 SAMPLE = """
 syntax = "proto3";
@@ -49,25 +55,22 @@ PLANTED = (
 )
 
 
-class Proto(ReleaseCase):
-    releases = (NEWEST,)
-
-    def test_definitions_are_unchanged(self):
-        self.assert_compatible(regressions(read_json(self.frozen / "proto.json"), proto.describe(REPOSITORY / "proto")))
+@for_releases(NEWEST)
+def test_definitions_are_unchanged(frozen):
+    assert_compatible(regressions(read_json(frozen / "proto.json"), proto.describe(REPOSITORY / "proto")))
 
 
-class Detection(unittest.TestCase):
-    def describe(self, text):
-        with tempfile.TemporaryDirectory() as root:
-            Path(root, "sample.proto").write_text(text)
-            return proto.describe(Path(root))
+def describe(text):
+    with tempfile.TemporaryDirectory() as root:
+        Path(root, "sample.proto").write_text(text)
+        return proto.describe(Path(root))
 
-    def test_detects_planted_changes(self):
-        frozen = self.describe(SAMPLE)
-        for old, new in PLANTED:
-            with self.subTest(old=old, new=new):
-                self.assertTrue(regressions(frozen, self.describe(SAMPLE.replace(old, new))))
 
-    def test_allows_additions(self):
-        extended = SAMPLE.replace("ON = 1;", "ON = 1; ASLEEP = 2;").replace("Unused {}", "Unused { bool new = 1; }")
-        self.assertEqual(regressions(self.describe(SAMPLE), self.describe(extended)), [])
+@pytest.mark.parametrize(("old", "new"), PLANTED)
+def test_detects_planted_changes(old, new):
+    assert regressions(describe(SAMPLE), describe(SAMPLE.replace(old, new)))
+
+
+def test_allows_additions():
+    extended = SAMPLE.replace("ON = 1;", "ON = 1; ASLEEP = 2;").replace("Unused {}", "Unused { bool new = 1; }")
+    assert regressions(describe(SAMPLE), describe(extended)) == []

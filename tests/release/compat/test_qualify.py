@@ -3,14 +3,18 @@
 import json
 import tarfile
 
-from harness.cluster import Cluster
-from harness.compare import regressions
-from harness.releases import ReleaseCase, since
-from samples import qualify
+import pytest
+
+from .checks import assert_compatible, for_releases
+from .harness.compare import regressions
+from .harness.releases import since
+from .samples import qualify
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases(*since("37c133d1"))]
 
 
 def layout(archive):
-    """Returns the parts of an archive on which its replay by the suite `vendors` depends."""
+    """Returns the parts of an archive on which its replay by the Rust tests of recorded BMCs depends."""
     with tarfile.open(archive) as tar:
         report, tree, requests = (
             tar.extractfile(f"bessemer-qualify/{name}").read()
@@ -24,11 +28,7 @@ def layout(archive):
     }
 
 
-class Archive(ReleaseCase):
-    releases = since("37c133d1")
-
-    def test_new_archive_has_frozen_layout(self):
-        cluster = self.enterContext(Cluster())
-        qualify.generate(cluster, cluster.dir)
-        frozen, current = (layout(directory / "qualify.tar.gz") for directory in (self.frozen, cluster.dir))
-        self.assert_compatible(regressions(frozen, current))
+def test_new_archive_has_frozen_layout(cluster, frozen):
+    qualify.generate(cluster, cluster.dir)
+    old, current = (layout(directory / "qualify.tar.gz") for directory in (frozen, cluster.dir))
+    assert_compatible(regressions(old, current))

@@ -1,11 +1,17 @@
 """No released name or signature of the Python SDK has disappeared or changed."""
 
 import tempfile
-import unittest
 from pathlib import Path
 
-from harness.releases import NEWEST, REPOSITORY, ReleaseCase, read_json
-from interfaces import sdk
+import pytest
+
+from tests.testbed.cluster import REPOSITORY
+
+from .checks import assert_compatible, for_releases
+from .harness.releases import NEWEST, read_json
+from .interfaces import sdk
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel]
 
 SAMPLE = """
 class Refused(Exception): ...
@@ -39,24 +45,20 @@ COMPATIBLE = (
 )
 
 
-class Sdk(ReleaseCase):
-    releases = (NEWEST,)
-
-    def test_names_and_signatures_are_unchanged(self):
-        current = sdk.describe(REPOSITORY / "sdk/python/bessemer")
-        self.assert_compatible(sdk.regressions(read_json(self.frozen / "sdk.json"), current))
+@for_releases(NEWEST)
+def test_names_and_signatures_are_unchanged(frozen):
+    current = sdk.describe(REPOSITORY / "sdk/python/bessemer")
+    assert_compatible(sdk.regressions(read_json(frozen / "sdk.json"), current))
 
 
-class Detection(unittest.TestCase):
-    def describe(self, text):
-        with tempfile.TemporaryDirectory() as package:
-            Path(package, "__init__.py").write_text("from .a import Client, Refused\n__all__ = ['Client', 'Refused']")
-            Path(package, "a.py").write_text(text)
-            return sdk.describe(Path(package))
+def describe(text):
+    with tempfile.TemporaryDirectory() as package:
+        Path(package, "__init__.py").write_text("from .a import Client, Refused\n__all__ = ['Client', 'Refused']")
+        Path(package, "a.py").write_text(text)
+        return sdk.describe(Path(package))
 
-    def test_detects_only_breaking_changes(self):
-        frozen = self.describe(SAMPLE)
-        for old, new in BREAKING + COMPATIBLE:
-            with self.subTest(old=old, new=new):
-                problems = sdk.regressions(frozen, self.describe(SAMPLE.replace(old, new)))
-                self.assertEqual(bool(problems), (old, new) in BREAKING, problems)
+
+@pytest.mark.parametrize(("old", "new"), BREAKING + COMPATIBLE)
+def test_detects_only_breaking_changes(old, new):
+    problems = sdk.regressions(describe(SAMPLE), describe(SAMPLE.replace(old, new)))
+    assert bool(problems) == ((old, new) in BREAKING), problems

@@ -1,29 +1,41 @@
 """Public values that 0.3.0 has sealed are read as they were given."""
 
-from harness.releases import ReleaseCase, read_json
-from harness.sealed import SealedCluster
+import pytest
+
+from .checks import for_releases
+from .harness import sealed
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases("37c133d1")]
 
 
-class SealedPublicValues(ReleaseCase):
-    releases = ("37c133d1",)
+@pytest.fixture
+def sample(frozen):
+    return frozen / "level-7"
 
-    def setUp(self):
-        self.cluster = self.enterContext(SealedCluster())
-        self.cluster.open_sample(self.frozen / "level-7")
-        self.given = read_json(self.frozen / "level-7/facts.json")["sealed"]
 
-    def test_deployment_gets_the_authorized_keys(self):
-        self.cluster.start("api", data_dir="snapshot")
-        self.cluster.start("image-cache")
-        self.cluster.request("PUT", "/v1/nodes/bootc/states/provision", {"target": "active"})
-        spec = self.cluster.json("node", "show", "bootc")["status"]["deployment"]["spec"]
-        self.assertEqual(spec["bootc"]["authorized_keys"].strip(), self.given["bootc_authorized_keys"].strip())
+@pytest.fixture
+def cluster(sample):
+    with sealed.open_sample(sample) as cluster:
+        yield cluster
 
-    def test_rotation_stores_them_in_the_clear(self):
-        cluster = self.cluster
-        cluster.write("secret-keys", cluster.cli("secrets", "key") + (cluster.dir / "secret-keys").read_text())
-        cluster.start("api", data_dir="snapshot")
-        cluster.cli("secrets", "rotate")
-        shown = cluster.request("GET", "/v1/nodes/bootc")["instance_info"]
-        shown |= cluster.request("GET", "/v1/nodes/ansible")["driver_info"]
-        self.assertEqual({key: shown[key] for key in self.given}, self.given)
+
+@pytest.fixture
+def given(facts):
+    return facts["sealed"]
+
+
+def test_deployment_gets_the_authorized_keys(cluster, given):
+    cluster.start("api", data_dir="snapshot")
+    cluster.start("image-cache")
+    cluster.request("PUT", "/v1/nodes/bootc/states/provision", {"target": "active"})
+    spec = cluster.json("node", "show", "bootc")["status"]["deployment"]["spec"]
+    assert spec["bootc"]["authorized_keys"].strip() == given["bootc_authorized_keys"].strip()
+
+
+def test_rotation_stores_them_in_the_clear(cluster, given):
+    cluster.write("secret-keys", cluster.cli("secrets", "key") + (cluster.dir / "secret-keys").read_text())
+    cluster.start("api", data_dir="snapshot")
+    cluster.cli("secrets", "rotate")
+    shown = cluster.request("GET", "/v1/nodes/bootc")["instance_info"]
+    shown |= cluster.request("GET", "/v1/nodes/ansible")["driver_info"]
+    assert {key: shown[key] for key in given} == given

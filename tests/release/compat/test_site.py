@@ -2,40 +2,37 @@
 
 import shutil
 
-from harness import clock
-from harness.cluster import Cluster
-from harness.compare import regressions
-from harness.namespace import run_isolated
-from harness.releases import ReleaseCase, read_json, since
-from harness.site import OPERATOR_SETTING, PLACEHOLDER, Site
+import pytest
+
+from .checks import assert_compatible, for_releases
+from .harness import clock, site
+from .harness.compare import regressions
+from .harness.releases import read_json, since
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases(*since("a985217"))]
 
 
-class InitSite(ReleaseCase):
-    releases = since("a985217")
+def test_serve_repeat_init_and_join(cluster, frozen):
+    cluster.unpack(frozen / "site/data.tar.zst")
+    expected = read_json(frozen / "site/expected.json")
+    etc = cluster.dir / "one/etc"
+    site.replace_in_configs(cluster, site.PLACEHOLDER, str(cluster.dir))
+    cluster.env |= clock.soon_after(etc / "ca.pem")
+    cluster.client_env = {"BESSEMER_CONTEXTS_FILE": str(cluster.dir / "contexts.toml")}
+    # Repeating `init` rewrites the join file.
+    join_file = shutil.copy(etc / "join.json", cluster.dir)
+    kept = {name: (etc / name).read_text() for name in ("ca.pem", "secret-keys", "url-key", "tokens")}
+    kept["conductor.toml"] = site.OPERATOR_SETTING
 
-    def test_serve_repeat_init_and_join(self):
-        cluster = self.enterContext(Cluster())
-        cluster.unpack(self.frozen / "site/data.tar.zst")
-        expected = read_json(self.frozen / "site/expected.json")
-        site = Site(cluster)
-        site.replace_in_configs(PLACEHOLDER, str(cluster.dir))
-        cluster.env |= clock.soon_after(site.etc / "ca.pem")
-        # Repeating `init` rewrites the join file.
-        join_file = shutil.copy(site.etc / "join.json", cluster.dir)
-        kept = {name: (site.etc / name).read_text() for name in ("ca.pem", "secret-keys", "url-key", "tokens")}
-        kept["conductor.toml"] = OPERATOR_SETTING
+    cluster.start_host("one")
+    assert_compatible(regressions(expected["nodes"], site.nodes(cluster)))
+    cluster.cli("secrets", "rotate")
 
-        def scenario():
-            with site.serve("one"):
-                self.assert_compatible(regressions(expected["nodes"], site.nodes()))
-                cluster.cli("secrets", "rotate")
+    cluster.init(name="one", address=site.HOSTS["one"])
+    for name, text in kept.items():
+        assert text in (etc / name).read_text(), name
 
-                site.init("one")
-                for name, text in kept.items():
-                    self.assertIn(text, (site.etc / name).read_text(), name)
-
-                site.init("two", "--join", join_file)
-                with site.serve("two"):
-                    cluster.cli("event", "verify", "--against", expected["tip"], "--context", "site")
-
-        run_isolated(scenario)
+    cluster.init("--join", join_file, name="two", address=site.HOSTS["two"])
+    cluster.start_host("two")
+    cluster.cli("event", "verify", "--against", expected["tip"], "--context", "site")
+    cluster.stop("two", "one")

@@ -3,15 +3,18 @@
 import shutil
 import uuid
 
-from harness import clock, raft_log
-from harness.cluster import Cluster
-from harness.compare import regressions
-from harness.corrections import read_corrected
-from harness.namespace import run_isolated
-from harness.releases import ReleaseCase, since
-from harness.three_hosts import HOSTS, ROOT, ThreeHosts
+import pytest
 
-REFUSED = 2
+from .checks import assert_compatible, for_releases
+from .harness import clock, raft_log
+from .harness.cluster import REFUSED
+from .harness.compare import regressions
+from .harness.corrections import read_corrected
+from .harness.releases import since
+from .harness.three_hosts import HOSTS, ROOT, ThreeHosts
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases(*since("93a28b3b"))]
+
 SITE_ACTIONS = """
     add_host issue_join_token issue_token name_image pin_image report_host report_settings report_tokens retire_host
     revoke_token rotate set
@@ -27,108 +30,113 @@ spec: {driver: ipmi, driver_info: {ipmi_address: 127.0.0.1, ipmi_password: PASSW
 """
 
 
-class Site(ReleaseCase):
-    releases = since("93a28b3b")
+@pytest.fixture
+def cluster(cluster, frozen):
+    cluster.unpack(frozen / "three-hosts/data.tar.zst")
+    cluster.env |= clock.soon_after(cluster.dir / "unused.join")
+    return cluster
 
-    def setUp(self):
-        self.cluster = self.enterContext(Cluster())
-        self.cluster.unpack(self.frozen / "three-hosts/data.tar.zst")
-        self.cluster.env |= clock.soon_after(self.cluster.dir / "unused.join")
-        self.expected = read_corrected(self.frozen / "three-hosts/expected.json")
-        self.site = ThreeHosts(self.cluster)
 
-    def keys(self, host):
-        files = {name: (self.cluster.dir / host / "etc" / name).read_text() for name in KEY_FILES}
-        return files | {"rotations": self.site.record(host)["rotations"]}
+def keys_of(cluster, site, host):
+    files = {name: (cluster.dir / host / "etc" / name).read_text() for name in KEY_FILES}
+    return files | {"rotations": site.record(host)["rotations"]}
 
-    def node_names(self, host, token_file=""):
-        with self.site.client(host, token_file):
-            return sorted(node["metadata"]["name"] for node in self.cluster.json("node", "list"))
 
-    def create_node(self, name, host, token_file="", status=0):
-        options = ("--name", name, "--driver", "manual-management", "--command-id", uuid.uuid4())
-        with self.site.client(host, token_file):
-            self.cluster.cli("node", "create", *options, status=status)
+def node_names(cluster, site, host, token_file=""):
+    with site.client(host, token_file):
+        return sorted(node["metadata"]["name"] for node in cluster.json("node", "list"))
 
-    def assert_outputs_unchanged(self):
-        for host in HOSTS:
-            self.assert_compatible(regressions(self.expected["outputs"], self.site.outputs(host), host))
-            with self.site.client(host):
-                self.cluster.cli("event", "verify", "--against", self.expected["tip"])
 
-    def assert_tokens_keep_roles(self):
-        self.assertEqual(self.node_names("two", "rita.token"), ["owned", "sealed"])
-        self.assertEqual(self.node_names("three", "tenant.token"), ["owned"])
-        for holder in ("rita", "revoked"):
-            self.create_node("refused", "two", f"{holder}.token", REFUSED)
-        self.create_node("written", "two", "ada.token")
-        for host in HOSTS:
-            self.assertIn("written", self.node_names(host))
+def create_node(cluster, site, name, host, token_file="", status=0):
+    options = ("--name", name, "--driver", "manual-management", "--command-id", uuid.uuid4())
+    with site.client(host, token_file):
+        cluster.cli("node", "create", *options, status=status)
 
-    def assert_password_unseals(self):
-        """`apply` has a member compare the manifest's password with the sealed one."""
-        plans = []
-        for password in ("sample", "another"):
-            manifest = self.cluster.write("sealed.yaml", MANIFEST.replace("PASSWORD", password))
-            plans += self.cluster.json("apply", "--dry-run", "--strict=false", "-f", manifest)
-        same, changed = (plan["steps"] for plan in plans)
-        self.assertEqual(len(changed), len(same) + 1, plans)
 
-    def assert_survives_loss_of_first_host(self):
-        self.site.kill("one")
-        self.create_node("after-loss", "three")
-        self.assertIn("after-loss", self.node_names("two"))
-        # The frozen context lists the lost host too.
-        self.cluster.cli("node", "show", "after-loss")
+def assert_outputs_unchanged(cluster, site, expected):
+    for host in HOSTS:
+        assert_compatible(regressions(expected["outputs"], site.outputs(host), host))
+        with site.client(host):
+            cluster.verify_tip(expected["tip"])
 
-    def assert_unused_token_joins(self, keys):
-        self.site.init("four", "--join", "used.join", status=REFUSED)
-        self.site.init("four", "--join", "unused.join")
-        self.site.start("four")
-        self.assertIn("after-loss", self.node_names("four"))
-        self.assertEqual(self.keys("four"), keys)
 
-    def assert_retired_hosts_stop(self):
-        """Both have the address and directory of the host `four`."""
-        cluster, four = self.cluster, self.cluster.dir / "four"
-        cluster.unpack(self.frozen / "three-hosts/retired.tar.zst")
+def assert_tokens_keep_roles(cluster, site):
+    assert node_names(cluster, site, "two", "rita.token") == ["owned", "sealed"]
+    assert node_names(cluster, site, "three", "tenant.token") == ["owned"]
+    for holder in ("rita", "revoked"):
+        create_node(cluster, site, "refused", "two", f"{holder}.token", REFUSED)
+    create_node(cluster, site, "written", "two", "ada.token")
+    for host in HOSTS:
+        assert "written" in node_names(cluster, site, host)
 
-        (cluster.dir / "retired").rename(four)
-        result = cluster.run("bessemer", "serve", "--dir", f"{ROOT}/four")
-        self.assertNotEqual(result.returncode, 0)
-        self.assertIn((four / "etc/retired").read_text().strip(), result.stderr)
-        shutil.rmtree(four)
 
-        # This host has the former authority, so its notice needs the comments of ca-key.pem.
-        self.assertNotIn((cluster.dir / "outdated/etc/ca.pem").read_text(), self.keys("one")["ca.pem"])
-        self.assertFalse((cluster.dir / "outdated/etc/retired").exists())
-        self.site.return_outdated()
-        shutil.rmtree(four)
+def assert_password_unseals(cluster):
+    """`apply` has a member compare the manifest's password with the sealed one."""
+    plans = []
+    for password in ("sample", "another"):
+        manifest = cluster.write("sealed.yaml", MANIFEST.replace("PASSWORD", password))
+        plans += cluster.json("apply", "--dry-run", "--strict=false", "-f", manifest)
+    same, changed = (plan["steps"] for plan in plans)
+    assert len(changed) == len(same) + 1, plans
 
-    def test_serve_write_lose_host_and_join(self):
-        keys = self.keys("one")
-        self.assertEqual([self.site.record(host)["version"] for host in HOSTS], [1, 1, 1])
-        self.assertTrue(keys["rotations"])
 
-        def scenario():
-            with self.site:
-                self.site.start(*HOSTS)
-                self.assert_outputs_unchanged()
-                self.assert_tokens_keep_roles()
-                self.assert_password_unseals()
-                if self.frozen.name in since("37c133d1"):
-                    self.assert_retired_hosts_stop()
-                self.assert_survives_loss_of_first_host()
-                self.assert_unused_token_joins(keys)
-            for host in HOSTS:
-                self.assertEqual(self.keys(host), keys, host)
+def assert_survives_loss_of_first_host(cluster, site):
+    site.kill("one")
+    create_node(cluster, site, "after-loss", "three")
+    assert "after-loss" in node_names(cluster, site, "two")
+    # The frozen context lists the lost host too.
+    cluster.cli("node", "show", "after-loss")
 
-        run_isolated(scenario)
 
-    def test_sample_holds_site_commands_and_snapshot(self):
-        bodies = [command["body"] for command in raft_log.commands(self.cluster.dir / "two/var/api")]
-        changes = [change for body in bodies if body["type"] == "change_site" for change in body["data"]["changes"]]
-        actions = LEVEL_7_ACTIONS if self.frozen.name in since("37c133d1") else set(SITE_ACTIONS)
-        self.assertEqual(actions - {change["action"] for change in changes}, set())
-        self.assertIn("announce_publishing", [body["type"] for body in bodies])
-        self.assertEqual([file.parts[-4] for file in self.cluster.dir.glob("*/var/api/snapshot-*")], ["one"])
+def assert_unused_token_joins(cluster, site, keys):
+    site.init("four", "--join", "used.join", status=REFUSED)
+    site.init("four", "--join", "unused.join")
+    site.start("four")
+    assert "after-loss" in node_names(cluster, site, "four")
+    assert keys_of(cluster, site, "four") == keys
+
+
+def assert_retired_hosts_stop(cluster, site, frozen):
+    """Both have the address and directory of the host `four`."""
+    four = cluster.dir / "four"
+    cluster.unpack(frozen / "three-hosts/retired.tar.zst")
+
+    (cluster.dir / "retired").rename(four)
+    result = cluster.run("bessemer", "serve", "--dir", f"{ROOT}/four")
+    assert result.returncode != 0
+    assert (four / "etc/retired").read_text().strip() in result.stderr
+    shutil.rmtree(four)
+
+    # This host has the former authority, so its notice needs the comments of ca-key.pem.
+    assert (cluster.dir / "outdated/etc/ca.pem").read_text() not in keys_of(cluster, site, "one")["ca.pem"]
+    assert not (cluster.dir / "outdated/etc/retired").exists()
+    site.return_outdated()
+    shutil.rmtree(four)
+
+
+def test_serve_write_lose_host_and_join(cluster, frozen):
+    site, expected = ThreeHosts(cluster), read_corrected(frozen / "three-hosts/expected.json")
+    keys = keys_of(cluster, site, "one")
+    assert [site.record(host)["version"] for host in HOSTS] == [1, 1, 1]
+    assert keys["rotations"]
+
+    with site:
+        site.start(*HOSTS)
+        assert_outputs_unchanged(cluster, site, expected)
+        assert_tokens_keep_roles(cluster, site)
+        assert_password_unseals(cluster)
+        if frozen.name in since("37c133d1"):
+            assert_retired_hosts_stop(cluster, site, frozen)
+        assert_survives_loss_of_first_host(cluster, site)
+        assert_unused_token_joins(cluster, site, keys)
+    for host in HOSTS:
+        assert keys_of(cluster, site, host) == keys, host
+
+
+def test_sample_holds_site_commands_and_snapshot(cluster, frozen):
+    bodies = [command["body"] for command in raft_log.commands(cluster.dir / "two/var/api")]
+    changes = [change for body in bodies if body["type"] == "change_site" for change in body["data"]["changes"]]
+    actions = LEVEL_7_ACTIONS if frozen.name in since("37c133d1") else set(SITE_ACTIONS)
+    assert actions - {change["action"] for change in changes} == set()
+    assert "announce_publishing" in [body["type"] for body in bodies]
+    assert [file.parts[-4] for file in cluster.dir.glob("*/var/api/snapshot-*")] == ["one"]

@@ -1,12 +1,13 @@
-"""The suites share a ramdisk exactly if its inputs are equal."""
+"""Tests share a ramdisk exactly if its inputs are equal."""
 
-import tempfile
-import unittest
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+
+import pytest
 
 from tests.testbed.checks import Failure
 from tests.testbed.vm.ramdisks import Ramdisks
+
+pytestmark = [pytest.mark.gate, pytest.mark.parallel]
 
 # Copies the agent, and counts its runs. It fails midway while the file `broken` exists.
 BUILDER = """#!/bin/sh -e
@@ -26,57 +27,65 @@ cp "$agent" "$output/agent"
 """
 
 
-class RamdiskCache(unittest.TestCase):
-    def setUp(self) -> None:
-        self.home = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.agent, self.builder = self.home / "agent", self.home / "builder"
-        self.agent.write_text("first")
-        (self.builder / "root").mkdir(parents=True)
-        (self.builder / "build").write_text(BUILDER)
-        (self.builder / "build").chmod(0o755)
+@pytest.fixture
+def home(tmp_path):
+    (tmp_path / "agent").write_text("first")
+    (tmp_path / "builder/root").mkdir(parents=True)
+    (tmp_path / "builder/build").write_text(BUILDER)
+    (tmp_path / "builder/build").chmod(0o755)
+    return tmp_path
 
-    def cache(self) -> Ramdisks:
-        return Ramdisks(self.home / "packages", agent=self.agent, builder=self.builder, directory=self.home / "cache")
 
-    def get(self, *options: str | Path) -> Path:
-        with self.cache() as ramdisks:
-            return ramdisks.get(options)
+def cache(home):
+    return Ramdisks(home / "packages", agent=home / "agent", builder=home / "builder", directory=home / "cache")
 
-    def builds(self) -> int:
-        return len((self.home / "builds").read_text().splitlines())
 
-    def test_each_set_of_options_is_built_once(self) -> None:
-        plain, ansible = self.get(), self.get("--ansible")
-        self.agent.write_text("first")
-        self.assertEqual((self.get(), self.get("--ansible")), (plain, ansible))
-        self.assertEqual(self.builds(), 2)
+def get(home, *options):
+    with cache(home) as ramdisks:
+        return ramdisks.get(options)
 
-    def test_changed_content_causes_a_build(self) -> None:
-        plugin, init = self.home / "plugin", self.builder / "root/init"
-        for file in plugin, init:
-            file.write_text("first")
-        self.get("--step-plugin", plugin)
-        for builds, file in enumerate([plugin, init, self.agent], start=2):
-            file.write_text("other")
-            self.get("--step-plugin", plugin)
-            self.assertEqual(self.builds(), builds, file)
 
-    def test_ramdisk_of_an_older_agent_is_dropped_after_its_use(self) -> None:
-        with self.cache() as running:
-            old = running.get([])
-            self.agent.write_text("second")
-            self.assertEqual((self.get() / "agent").read_text(), "second")
-            self.assertEqual((old / "agent").read_text(), "first")
-        self.get()
-        self.assertFalse(old.exists())
+def builds(home):
+    return len((home / "builds").read_text().splitlines())
 
-    def test_concurrent_suites_wait_for_one_build(self) -> None:
-        with ThreadPoolExecutor(3) as threads:
-            agents = list(threads.map(lambda _: (self.get("--slow") / "agent").read_text(), range(3)))
-        self.assertEqual((agents, self.builds()), (["first"] * 3, 1))
 
-    def test_failed_build_is_not_reused(self) -> None:
-        (self.home / "broken").touch()
-        self.assertRaises(Failure, self.get)
-        (self.home / "broken").unlink()
-        self.assertEqual((self.get() / "agent").read_text(), "first")
+def test_each_set_of_options_is_built_once(home):
+    plain, ansible = get(home), get(home, "--ansible")
+    (home / "agent").write_text("first")
+    assert (get(home), get(home, "--ansible")) == (plain, ansible)
+    assert builds(home) == 2
+
+
+def test_changed_content_causes_a_build(home):
+    plugin, init = home / "plugin", home / "builder/root/init"
+    for file in plugin, init:
+        file.write_text("first")
+    get(home, "--step-plugin", plugin)
+    for count, file in enumerate([plugin, init, home / "agent"], start=2):
+        file.write_text("other")
+        get(home, "--step-plugin", plugin)
+        assert builds(home) == count, file
+
+
+def test_ramdisk_of_an_older_agent_is_dropped_after_its_use(home):
+    with cache(home) as running:
+        old = running.get([])
+        (home / "agent").write_text("second")
+        assert (get(home) / "agent").read_text() == "second"
+        assert (old / "agent").read_text() == "first"
+    get(home)
+    assert not old.exists()
+
+
+def test_concurrent_suites_wait_for_one_build(home):
+    with ThreadPoolExecutor(3) as threads:
+        agents = list(threads.map(lambda _: (get(home, "--slow") / "agent").read_text(), range(3)))
+    assert (agents, builds(home)) == (["first"] * 3, 1)
+
+
+def test_failed_build_is_not_reused(home):
+    (home / "broken").touch()
+    with pytest.raises(Failure):
+        get(home)
+    (home / "broken").unlink()
+    assert (get(home) / "agent").read_text() == "first"

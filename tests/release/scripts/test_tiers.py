@@ -4,20 +4,28 @@ import os
 import re
 import shutil
 import subprocess
-from pathlib import Path
+import sys
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.testbed.cluster import REPOSITORY
+from tests.testbed.processes import output, run
 
-SUITES = """
-suite fast default nothing "" true
-suite linter gate nothing "" true
-suite peer full-1 nothing "" 'source scripts/common.sh; eval "${PEER:-true}"'
-suite long full-2 nothing "" true
-suite excerpt part nothing "" false
-"""
+pytestmark = [pytest.mark.gate, pytest.mark.parallel]
+
 COMMIT = "git add -A && git -c user.name=test -c user.email=test@example.org commit -q --allow-empty -m change"
+
+# Replaces the builds and installations.
+STUBS = "build_with_tools() { :; }\ncargo() { :; }\npython_environment() { :; }\n"
+
+PRINT_SHARDS = """
+import sys, pytest
+
+def pytest_collection_finish(session):
+    print(*{f"full-{mark.kwargs['shard']}" for item in session.items for mark in item.iter_markers("full")})
+
+sys.exit(pytest.main(["--collect-only", "-qqq"], plugins=[sys.modules[__name__]]))
+"""
 
 
 def shell(directory, line):
@@ -27,56 +35,82 @@ def shell(directory, line):
 
 @pytest.fixture
 def clone(tmp_path):
-    """A repository with the real scripts, and a small table of suites."""
-    table = shutil.copytree(ROOT / "scripts", tmp_path / "scripts") / "suites.sh"
-    table.write_text(re.sub(r"(?m)^suite .*$", "", table.read_text()) + SUITES)
-    shutil.copy(ROOT / ".gitignore", tmp_path)
-    shell(tmp_path, f"git init -q && {COMMIT}").check_returncode()
+    """A repository with the real script. The command in TESTS takes the place of each run of nextest or pytest."""
+    scripts = shutil.copytree(REPOSITORY / "scripts", tmp_path / "scripts")
+    with open(scripts / "common.sh", "a") as common:
+        common.write(STUBS)
+    (scripts / "no-leftovers").write_text('#!/bin/bash\neval "${TESTS:-true}"\n')
+    shutil.copy(REPOSITORY / ".gitignore", tmp_path)
+    output(shell(tmp_path, f"git init -q && {COMMIT}"))
     return tmp_path
 
 
 def status(clone, commit=""):
     result = shell(clone, f"scripts/test --status {commit}")
-    return result.returncode, dict(line.split(maxsplit=1) for line in result.stdout.splitlines()[1:5])
+    return result.returncode, dict(line.split(maxsplit=1) for line in result.stdout.splitlines())
+
+
+def test_unknown_tier_is_refused_before_any_tier_runs(clone):
+    for name in "nightly", "full-0", f"full-{len(output(shell(clone, 'scripts/test --shards')).split()) + 1}":
+        result = shell(clone, f"TESTS='touch ran' scripts/test gate {name}")
+        assert (result.returncode, (clone / "ran").exists()) == (2, False)
+        assert f"{name} is no tier" in result.stderr
 
 
 def test_status_passes_only_when_every_tier_has_passed_on_the_commit(clone):
-    assert shell(clone, "scripts/test --suite gate --suite full-1").returncode == 0
-    assert status(clone) == (1, {"default": "passed", "gate": "passed", "full-1": "passed", "full-2": "not run: long"})
-    assert shell(clone, "scripts/test --suite full").returncode == 0
+    output(shell(clone, "scripts/test default gate full-1"))
+    code, tiers = status(clone)
+    assert (code, tiers["full-2"]) == (1, "not run")
+    assert [tier for tier, result in tiers.items() if result == "passed"] == ["default", "gate", "full-1"]
+    output(shell(clone, "scripts/test full"))
     assert status(clone)[0] == 0
-    (clone / "edit").touch()
-    assert status(clone)[0] == 1
     shell(clone, COMMIT)
-    assert status(clone)[1]["gate"] == "not run: fast linter"
+    assert status(clone)[1]["gate"] == "not run"
     assert status(clone, "HEAD~")[0] == 0
-    assert status(clone, "no-such-commit")[0] == 2
+    assert status(clone, "no-such-commit")[0] != 0
 
 
-@pytest.mark.parametrize("body", ["false", "skip absent"])
-def test_failed_or_skipped_suite_fails_the_run_and_replaces_a_pass(clone, body):
-    assert shell(clone, "scripts/test --suite all").returncode == 0
-    assert shell(clone, f"PEER='{body}' scripts/test --suite full-1").returncode == 1
-    assert status(clone)[1]["full-1"] == "FAILED: peer"
+def test_status_of_an_edited_tree_fails(clone):
+    """freeze.py relies on this, because it freezes the working tree."""
+    output(shell(clone, "scripts/test all"))
+    (clone / "edit").touch()
+    assert status(clone, "HEAD")[0] == 0
+    assert shell(clone, "scripts/test --status").returncode == 1
+
+
+@pytest.mark.parametrize(
+    "tests",
+    [
+        "[[ $* != *nextest* ]]",
+        "[[ $* != *and?parallel* ]]",
+        "[[ $* != *not?parallel* ]]",
+        "[[ $1 == cargo ]] || exit 5",
+    ],
+    ids=["rust", "parallel", "serial", "nothing-selected"],
+)
+def test_failed_run_fails_its_tier_and_replaces_a_pass(clone, tests):
+    output(shell(clone, "scripts/test all"))
+    output(shell(clone, f"TESTS='{tests}' scripts/test gate"), 1)
+    assert status(clone)[1]["gate"] == "FAILED"
 
 
 @pytest.mark.parametrize(
     "line",
-    [
-        "scripts/test --suite peer one-case",
-        "touch edit; scripts/test --suite peer",
-        "PEER='touch edit' scripts/test --suite peer",
-    ],
+    ["scripts/test python -m gate", "touch edit; scripts/test gate", "TESTS='touch edit' scripts/test gate"],
 )
 def test_partial_run_or_edited_tree_is_not_recorded(clone, line):
-    assert shell(clone, line).returncode == 0
-    assert status(clone)[1]["full-1"] == "not run: peer"
+    output(shell(clone, line))
+    assert status(clone)[1]["gate"] == "not run"
 
 
-def test_readme_names_every_folder_and_suite():
-    readme = (ROOT / "tests/README.md").read_text()
-    folders = [path.name for path in (ROOT / "tests").iterdir() if path.is_dir() and path.name[0].isalpha()]
-    suites = [line.split()[0] for line in shell(ROOT, "scripts/test --list").stdout.splitlines()[1:]]
-    assert len(suites) > 50
-    assert [name for name in folders if f"[{name}]({name})" not in readme] == []
-    assert [name for name in suites if f"`{name}`" not in readme] == []
+def test_shards_are_those_that_tests_have():
+    collected = subprocess.run([sys.executable, "-c", PRINT_SHARDS], cwd=REPOSITORY, capture_output=True, text=True)
+    of_python = re.findall(r"\bfull-\d+", output(collected))
+    of_rust = re.findall(r"(full-\d+)\) rust_group", (REPOSITORY / "scripts/test").read_text())
+    assert set(run(REPOSITORY / "scripts/test", "--shards").split()) == {*of_python, *of_rust}
+
+
+def test_readme_links_to_every_folder():
+    readme = (REPOSITORY / "tests/README.md").read_text()
+    folders = [path.name for path in (REPOSITORY / "tests").iterdir() if path.is_dir() and path.name[0].isalpha()]
+    assert [name for name in folders if not re.search(rf"\]\({name}[/)]", readme)] == []

@@ -1,21 +1,20 @@
 """Generates behaviour/: a release's examples, the scripts, and their results with that release."""
 
 import multiprocessing
-import runpy
 import shutil
-import tempfile
 from collections.abc import Collection, Iterable
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from harness.releases import read_json, write_json
+from tests.testbed import namespace
 
+from ..harness.releases import read_json, write_json
 from . import sdk
 from .extract import extract
 from .lab import Target
 from .parts import parts
-from .record import record
+from .record import load, record
 
 SCRIPTS = Path(__file__).with_name("scripts")
 
@@ -32,8 +31,8 @@ def generate(programs: Path, source: Path, release: Path, output: Path) -> None:
 
     cases: list[str] = []
     all_parts, context = parts(frozen), multiprocessing.get_context("fork")
-    with tempfile.TemporaryDirectory() as scratch, ProcessPoolExecutor(CONCURRENCY, context) as pool:
-        target = Target(programs, sdk.install(source, Path(scratch)))
+    target = Target(programs, sdk.install(source))
+    with ProcessPoolExecutor(CONCURRENCY, context, initializer=namespace.enter) as pool:
         for part, recording in zip(all_parts, pool.map(partial(record, target), all_parts), strict=True):
             if recording.error:
                 raise RuntimeError(f"the part {part.name} failed:\n{recording.error}")
@@ -45,7 +44,7 @@ def generate(programs: Path, source: Path, release: Path, output: Path) -> None:
             write_json(frozen / f"expected/{part.name}.json", recording.results)
             cases += recording.results
 
-    not_run = runpy.run_path(str(frozen / "verbs.py"))["NOT_RUN"]
+    not_run = load(frozen / "verbs.py")["NOT_RUN"]
     if missing := uncovered(read_json(release / "cli.json"), [*cases, *not_run]):
         raise RuntimeError(f"run these commands in behaviour/scripts, or add them to NOT_RUN: {', '.join(missing)}")
 

@@ -13,9 +13,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from harness import processes  # noqa: F401 (extends the module search path)
-
-# isort: split
 from tests.testbed import redfish
 from tests.testbed.cluster import Cluster
 
@@ -58,7 +55,8 @@ class Lab(Cluster):
         self.env["PATH"] = f"{target.programs}:{target.sdk}:{self.env['PATH']}"
         self.env["BESSEMER_CONTEXTS_FILE"] = str(self.dir / "contexts.toml")
         self.machines = self.dir / "machines"
-        self.origin = origin.Origin()
+        self.origin = self.enter_context(origin.Origin())
+        self.callback(self.origin.shutdown)
         # Maps text that varies, or is unreadable, to its replacement in the results.
         self.names = {str(self.dir): "<dir>"}
         self._ports_created = 0
@@ -85,10 +83,10 @@ class Lab(Cluster):
             # On a busy host, the next case would give up before the member is ready.
             self.wait_until(lambda: self.json("node", "list") is not None, "the member to respond")
 
-    def start_dev(self) -> None:
+    def start_dev(self, *more_options: str) -> None:
         self.machines = self.dir / "dev/machines"
         self.add_plugins(self.dir / "dev/steps.d")
-        super().start_dev()
+        super().start_dev(*more_options)
 
     def add_plugins(self, directory: Path) -> None:
         directory.mkdir(parents=True)

@@ -18,7 +18,7 @@ class Origin(ThreadingHTTPServer):
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 8000), Handler)
         self.files: dict[str, tuple[bytes, str]] = {}
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
     def put(self, path: str, content: bytes, media_type: str = "application/octet-stream") -> None:
         self.files[path] = content, media_type

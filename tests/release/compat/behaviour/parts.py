@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from harness.compare import regressions
-from harness.corrections import corrected
-from harness.releases import read_json
+from ..harness.compare import regressions
+from ..harness.corrections import corrected
+from ..harness.releases import read_json
 
 
 @dataclass(frozen=True)

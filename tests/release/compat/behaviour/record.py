@@ -1,16 +1,17 @@
-"""Runs one part of a release's scripts, in a process and network namespace of its own."""
+"""Runs one part of a release's scripts. The caller needs a network namespace of its own."""
 
-import json
 import runpy
-import tempfile
+import sys
+import traceback
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from harness.namespace import run_isolated
-
 from .lab import Lab, Target
 from .parts import Part
+
+# The scripts import from the top-level package `behaviour` in this directory.
+IMPORTS = str(Path(__file__).with_name("imports"))
 
 
 @dataclass(frozen=True)
@@ -20,21 +21,20 @@ class Recording:
     error: str | None
 
 
+def load(script: Path) -> dict[str, Any]:
+    """Returns the global names of a script."""
+    sys.path.insert(0, IMPORTS)
+    try:
+        return runpy.run_path(str(script))
+    finally:
+        sys.path.remove(IMPORTS)
+
+
 def record(target: Target, part: Part) -> Recording:
-    with tempfile.TemporaryDirectory() as scratch:
-        file = Path(scratch, "results.json")
-
-        def run() -> None:
-            results: dict[str, Any] = {}
-            try:
-                with Lab(target, results, tls=part.name.endswith("_with_tls")) as lab:
-                    runpy.run_path(str(part.script))[part.name](lab)
-            finally:
-                file.write_text(json.dumps(results))
-
-        error = None
-        try:
-            run_isolated(run)
-        except AssertionError as failure:
-            error = str(failure)
-        return Recording(json.loads(file.read_text()) if file.exists() else {}, error)
+    results: dict[str, Any] = {}
+    try:
+        with Lab(target, results, tls=part.name.endswith("_with_tls")) as lab:
+            load(part.script)[part.name](lab)
+    except Exception:
+        return Recording(results, traceback.format_exc())
+    return Recording(results, None)

@@ -9,6 +9,9 @@ NAME = "SHA256SUMS"
 # Command, event and state fixtures of the domain crate. Its own tests replay them.
 DOMAIN_FIXTURES = "crates/domain/tests/core/frozen"
 
+# The lists are frozen too, and those up to 2ab018ff have the first prefix for the files under the second.
+LISTED_PREFIX, ACTUAL_PREFIX = "tests/compat/frozen/", "tests/release/compat/frozen/"
+
 
 def lists_of(release: Path) -> list[Path]:
     """Returns a release's SHA256SUMS, and the SHA256SUMS.PART of each part that was added later."""
@@ -28,8 +31,8 @@ def render(files: Mapping[str, Path]) -> str:
 
 
 def parse(text: str) -> dict[str, str]:
-    """Maps each path to its digest."""
-    return {line[66:]: line[:64] for line in text.splitlines()}
+    """Maps the path that each file has in this tree to its digest."""
+    return {line[66:].replace(LISTED_PREFIX, ACTUAL_PREFIX, 1): line[:64] for line in text.splitlines()}
 
 
 def verify(sums: Mapping[str, str], root: Path) -> list[str]:

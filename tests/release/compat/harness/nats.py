@@ -6,10 +6,9 @@ import socket
 from pathlib import Path
 from typing import Any
 
-from . import web
-
-# isort: split
 from tests.testbed.checks import Failure
+
+from . import web
 
 PORT = 4222
 EVENTS, CURSORS = "BESSEMER_EVENTS", "BESSEMER_CURSORS"

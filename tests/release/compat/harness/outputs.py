@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any
 
 from . import web
-from .cluster import REST, Cluster
+from .cluster import REST, FrozenCluster
 from .compare import regressions
 from .corrections import read_corrected
 
@@ -32,7 +32,7 @@ REST_LISTINGS = {
 NOT_FROZEN_BY_0695960 = ("rest-inspection-rules", "rest-runbooks")
 
 
-def collect(cluster: Cluster) -> dict[str, Any]:
+def collect(cluster: FrozenCluster) -> dict[str, Any]:
     """Maps the name of each file of expected outputs to its current content. No conductor may be running."""
     outputs = {f"{kind.replace(' ', '-')}-list": cluster.json(*kind.split(), "list") for kind in RESOURCES}
     ids = [node["metadata"]["id"] for node in outputs["node-list"]]
@@ -42,7 +42,7 @@ def collect(cluster: Cluster) -> dict[str, Any]:
     return outputs
 
 
-def compare(cluster: Cluster, expected: Path) -> list[str]:
+def compare(cluster: FrozenCluster, expected: Path) -> list[str]:
     return [
         problem
         for name, current in collect(cluster).items()
@@ -51,7 +51,7 @@ def compare(cluster: Cluster, expected: Path) -> list[str]:
     ]
 
 
-def compare_with_newest_revisions(cluster: Cluster) -> list[str]:
+def compare_with_newest_revisions(cluster: FrozenCluster) -> list[str]:
     """Lists how each node differs from `node show --at` its newest revision. No conductor may be running."""
     problems = []
     # Other subjects, such as conductors, also affect how a node is shown.
@@ -63,12 +63,12 @@ def compare_with_newest_revisions(cluster: Cluster) -> list[str]:
     return problems
 
 
-def chain_tip(cluster: Cluster) -> str:
+def chain_tip(cluster: FrozenCluster) -> str:
     """Verifies the event chain and returns its tip as HASH@REVISION."""
     return cluster.cli("event", "verify").split()[-1]
 
 
-def collect_level_6(cluster: Cluster) -> dict[str, Any]:
+def collect_level_6(cluster: FrozenCluster) -> dict[str, Any]:
     """Like `collect`, with the outputs that feature level 6 added.
 
     Node histories are left out for their size. The chain tip covers their events.
@@ -84,7 +84,7 @@ def collect_level_6(cluster: Cluster) -> dict[str, Any]:
     return outputs
 
 
-def settings(cluster: Cluster) -> dict[str, Any]:
+def settings(cluster: FrozenCluster) -> dict[str, Any]:
     """Maps each site setting to its value and source, so that a later version may add settings."""
     entries = cluster.json("cluster", "settings")["values"]
     return {entry["key"]: {"value": entry.get("value", ""), "source": entry["source"]} for entry in entries}

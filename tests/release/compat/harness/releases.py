@@ -1,17 +1,13 @@
-"""Locates the frozen releases and runs test cases once for each."""
+"""Locates the frozen releases, and reads and writes their files."""
 
 import json
-import os
 import subprocess
-import unittest
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any
 
 COMPAT = Path(__file__).resolve().parents[1]
-REPOSITORY = COMPAT.parents[1]
 FROZEN = COMPAT / "frozen"
 INPUTS = COMPAT / "inputs"
-BIN = Path(os.environ.get("BESSEMER_BIN") or REPOSITORY / "target/debug").resolve()
 
 # Listed explicitly, so that deleting a directory fails the tests instead of skipping them.
 RELEASES = ("0695960", "a985217", "93a28b3b", "37c133d1", "2ab018ff")
@@ -56,15 +52,3 @@ def decompress(content: bytes) -> bytes:
 
 def _zstd(option: str, content: bytes) -> bytes:
     return subprocess.run(["zstd", "--quiet", option], input=content, stdout=subprocess.PIPE, check=True).stdout
-
-
-class ReleaseCase(unittest.TestCase):
-    """A test case that conftest.py collects for each of its `releases`."""
-
-    releases: ClassVar[tuple[str, ...]] = RELEASES
-    frozen: ClassVar[Path]
-
-    def assert_compatible(self, problems: list[str]) -> None:
-        if problems:
-            shown = "\n  ".join(problems[:40])
-            self.fail(f"{len(problems)} incompatibilities with release {self.frozen.name}:\n  {shown}")

@@ -1,4 +1,4 @@
-"""A site of three hosts that `bessemer init --dir` sets up. Use it within `run_isolated`."""
+"""A site of three hosts that `bessemer init --dir` sets up."""
 
 import contextlib
 import json
@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from . import clock, outputs
-from .cluster import Cluster
+from .cluster import FrozenCluster
 
 ADDRESSES = {"one": "127.0.0.1", "two": "127.0.0.2", "three": "127.0.0.3", "four": "127.0.0.4"}
 HOSTS = ("one", "two", "three")
@@ -23,7 +23,7 @@ RAFT_TIMING = "\n[raft]\nheartbeat_milliseconds = 500\nelection_timeout_millisec
 
 
 class ThreeHosts:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: FrozenCluster) -> None:
         self.cluster = cluster
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._context = cluster.client_env = {"BESSEMER_CONTEXTS_FILE": f"{ROOT}/contexts.toml"}

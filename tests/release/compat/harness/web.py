@@ -8,13 +8,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from . import processes  # noqa: F401 (extends the module search path)
-
-# isort: split
 from tests.testbed import web
 
 HOST = web.LOOPBACK
-REST_VERSION = web.REST_VERSION
 X509_V_FLAG_NO_CHECK_TIME = 0x200000
 
 

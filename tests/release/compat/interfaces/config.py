@@ -7,8 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from harness import compare
-from harness.cluster import Cluster, toml_document
+from tests.testbed.toml import toml_document
+
+from ..harness import compare
+from ..harness.cluster import FrozenCluster
 
 UNKNOWN_KEY = "no_such_key"
 
@@ -19,7 +21,7 @@ def service_of(file: Path) -> str:
     return file.name.partition(".")[0]
 
 
-def regressions(cluster: Cluster, service: str, text: str) -> list[str]:
+def regressions(cluster: FrozenCluster, service: str, text: str) -> list[str]:
     """Lists why the service rejects the file, or which of its values it reports differently."""
     file = cluster.write("checked.toml", text)
     result = cluster.run(f"bessemer-{service}", "--config", file, "--check-config")
@@ -28,7 +30,7 @@ def regressions(cluster: Cluster, service: str, text: str) -> list[str]:
     return compare.regressions(tomllib.loads(text), tomllib.loads(result.stdout))
 
 
-def unset_keys(cluster: Cluster, files: list[Path]) -> list[str]:
+def unset_keys(cluster: FrozenCluster, files: list[Path]) -> list[str]:
     """Lists the keys that a service knows and none of its files sets.
 
     The error for an unknown key names all known keys of its table.

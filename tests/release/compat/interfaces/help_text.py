@@ -3,6 +3,9 @@
 import re
 from dataclasses import dataclass, field
 
+# A wrapped description may continue below the names. Only a name is followed by a gap, or fills the column of 16.
+COMMAND = re.compile(r"^  (\S+(?=  )|\S{16,})")
+
 
 @dataclass
 class Entry:
@@ -44,7 +47,7 @@ def parse(text: str) -> Help:
         elif re.fullmatch(r"[A-Z][\w ]*:", line):
             section, entry = line, Entry("")
         elif section.lower().endswith("commands:"):
-            result.commands += [name for name in re.findall(r"^  ([a-z][\w-]*)", line) if name != "help"]
+            result.commands += [name for name in COMMAND.findall(line) if name != "help"]
         elif match := re.match(r"(?:  (-\w), | {6})(--[\w-]+)(?:\.\.\.)?( \[?<|\[?=)?", line):
             entry = result.flags[match[2]] = Entry(match[2], match[1], bool(match[3]), line)
         elif section and (match := re.match(r"  ([<\[]\S+)", line)):

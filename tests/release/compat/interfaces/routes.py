@@ -9,8 +9,8 @@ import tomllib
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from harness import cluster, web
-from harness.releases import INPUTS
+from ..harness import cluster, web
+from ..harness.releases import INPUTS
 
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE")
 UNROUTED_METHOD = "PROPFIND"
@@ -42,7 +42,7 @@ Send = Callable[[str, str, str], int]
 Listing = dict[str, bool]
 
 
-def start_services(running: cluster.Cluster) -> None:
+def start_services(running: cluster.FrozenCluster) -> None:
     for service in ("api", "image-cache", "conductor"):
         running.start(service)
 

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from harness.releases import REPOSITORY
+from tests.testbed.cluster import REPOSITORY
 
 from .internal import is_internal
 from .rust_syntax import Syntax

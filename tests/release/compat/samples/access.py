@@ -3,7 +3,7 @@
 import secrets
 from pathlib import Path
 
-from harness.cluster import API, Cluster, address
+from ..harness.cluster import API, FrozenCluster, address
 
 # The tests run at the time of the freeze, so nothing has to stay valid for longer.
 VALIDITY = "365d"
@@ -17,7 +17,7 @@ TOKENS = {
 }
 
 
-def generate(cluster: Cluster, output: Path) -> None:
+def generate(cluster: FrozenCluster, output: Path) -> None:
     before = set(cluster.dir.iterdir())
     pki = ("--dir", ".", "--valid-for", VALIDITY)
     cluster.cli("pki", "init", "--dir", ".", "--valid-for", "3650d")

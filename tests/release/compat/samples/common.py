@@ -5,10 +5,11 @@ import random
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-from harness import outputs, web
-from harness.cluster import ORIGIN, Cluster, url
-from harness.history import revision_of, stored_events
-from harness.processes import wait_until
+from tests.testbed.checks import wait_until
+
+from ..harness import outputs, web
+from ..harness.cluster import ORIGIN, FrozenCluster, url
+from ..harness.history import revision_of, stored_events
 
 MIB = 1 << 20
 
@@ -33,17 +34,17 @@ def origin() -> AbstractContextManager[list[str]]:
     return web.serve(ORIGIN, {"/tiny.raw": IMAGE, "/SHA256SUMS": f"{IMAGE_SHA256}  tiny.raw\n".encode()})
 
 
-def await_state(cluster: Cluster, node: str, *states: str) -> None:
+def await_state(cluster: FrozenCluster, node: str, *states: str) -> None:
     wait_until(lambda: cluster.state(node) in states, f"node {node} to be {' or '.join(states)}")
 
 
-def stop_conductor(cluster: Cluster) -> None:
+def stop_conductor(cluster: FrozenCluster) -> None:
     """Stops the conductor and waits until it is offline, after which no events are added."""
     cluster.stop("conductor")
-    wait_until(lambda: not cluster.has_conductor(), "the conductor to be offline")
+    wait_until(lambda: not cluster.is_online("conductor"), "the conductor to be offline")
 
 
-def kill_member(cluster: Cluster) -> None:
+def kill_member(cluster: FrozenCluster) -> None:
     """Kills the member once its events are stored, because an orderly stop would take a snapshot."""
     revision = revision_of(outputs.chain_tip(cluster))
 
@@ -59,7 +60,7 @@ def require_no_snapshot(data_dir: Path) -> None:
         raise RuntimeError(f"{data_dir} has a snapshot, so opening it would not read all events and commands")
 
 
-def pack_log(cluster: Cluster, archive: Path, *others: str) -> None:
+def pack_log(cluster: FrozenCluster, archive: Path, *others: str) -> None:
     """Ends the member and packs its directory, which has the log and the events, but no snapshot."""
     kill_member(cluster)
     require_no_snapshot(cluster.dir / "member")

@@ -7,11 +7,11 @@ import re
 from pathlib import Path
 from subprocess import Popen
 
-from harness import outputs, web
-from harness.cluster import API, BOOT, REST, Cluster, url
-from harness.processes import wait_until
-from harness.releases import INPUTS, write_json
+from tests.testbed.checks import wait_until
 
+from ..harness import outputs, web
+from ..harness.cluster import API, BOOT, REST, FrozenCluster, url
+from ..harness.releases import INPUTS, write_json
 from .common import IMAGE_SHA256, MIB, origin, pack_log, stop_conductor
 
 # Offers the plug-in step that the manifests name.
@@ -21,7 +21,7 @@ args='{"label": {"type": "string"}, "options": {"type": "object"}}'
 """
 
 
-def generate(cluster: Cluster, output: Path) -> None:
+def generate(cluster: FrozenCluster, output: Path) -> None:
     target = output / "deployments"
     _deploy(cluster, INPUTS / "manifests", target)
     for name, value in outputs.collect(cluster).items():
@@ -30,13 +30,13 @@ def generate(cluster: Cluster, output: Path) -> None:
     pack_log(cluster, target / "data.tar.zst", "secret-keys")
 
 
-def generate_ambiguous(cluster: Cluster, output: Path) -> None:
+def generate_ambiguous(cluster: FrozenCluster, output: Path) -> None:
     target = output / "ambiguous-yaml"
     _deploy(cluster, INPUTS / "ambiguous-yaml", target)
     pack_log(cluster, target / "data.tar.zst", "secret-keys")
 
 
-def _deploy(cluster: Cluster, manifests: Path, target: Path) -> None:
+def _deploy(cluster: FrozenCluster, manifests: Path, target: Path) -> None:
     """Renders the manifests into `target` and applies them. The member keeps running."""
     target.mkdir()
     for manifest in manifests.iterdir():
@@ -61,7 +61,7 @@ def _deploy(cluster: Cluster, manifests: Path, target: Path) -> None:
         stop_conductor(cluster)
 
 
-def _apply(cluster: Cluster, manifest: Path) -> None:
+def _apply(cluster: FrozenCluster, manifest: Path) -> None:
     """Applies a manifest while acting as the machines behind IPMI, which have no simulation."""
     command = [str(cluster.programs / "bessemer"), "apply", "-f", str(manifest), "--timeout", "480s"]
     apply = cluster.spawn("apply", command, cluster.client_env)
@@ -85,7 +85,7 @@ def _apply(cluster: Cluster, manifest: Path) -> None:
         raise RuntimeError(f"{manifest.name} still plans changes after it was applied: {pending}")
 
 
-def _report_boot(cluster: Cluster) -> None:
+def _report_boot(cluster: FrozenCluster) -> None:
     """Acts as cloud-init on the node whose deployment waits for the first boot."""
     node = web.request(REST, "GET", "/v1/nodes/boot-report").json()
     if (node.get("deploy_step") or {}).get("step") == "wait_for_boot":
@@ -94,7 +94,7 @@ def _report_boot(cluster: Cluster) -> None:
             web.request(BOOT, "POST", path.decode())
 
 
-def _boot(cluster: Cluster, node: str, power: Path) -> Popen[bytes] | None:
+def _boot(cluster: FrozenCluster, node: str, power: Path) -> Popen[bytes] | None:
     """Acts as the installer if the conductor expects one, and returns a new agent otherwise."""
     kickstart = web.request(BOOT, "GET", f"/v1/kickstart/{node}")
     if token := re.search(r'"agent_token": "(\w+)"', kickstart.body.decode()):

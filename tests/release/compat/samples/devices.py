@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from harness import web
-from harness.cluster import DEVICES, url
+from ..harness import web
+from ..harness.cluster import DEVICES, url
 
 URL = url(DEVICES)
 SWITCH_ID = "02:00:00:00:00:01"

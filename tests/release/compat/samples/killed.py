@@ -17,18 +17,15 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Any
 
-from harness import outputs, raft_log
-from harness.cluster import Cluster
-from harness.compare import regressions
-from harness.history import revision_of, stored_events
-from harness.releases import write_json
-from harness.three_members import MEMBERS, ThreeMembers
-
-# isort: split
 from tests.testbed import web
 
+from ..harness import outputs, raft_log
+from ..harness.cluster import MEMBERS, FrozenCluster
+from ..harness.compare import regressions
+from ..harness.history import revision_of, stored_events
+from ..harness.releases import write_json
 from .common import IMAGE_SHA256, IMAGE_URL, await_state, origin
-from .stored_data import AVAILABLE, Fleet
+from .stored_data import AVAILABLE, Inventory
 
 ATTEMPTS = 40
 WRITERS = 9
@@ -54,7 +51,7 @@ class Unsuitable(Exception):
 class Load:
     """Concurrent clients, each with a persistent connection to one member's REST API."""
 
-    def __init__(self, cluster: ThreeMembers) -> None:
+    def __init__(self, cluster: FrozenCluster) -> None:
         self.cluster = cluster
         self.is_hurried, self.may_send, self.is_over = threading.Event(), threading.Event(), threading.Event()
         self.may_send.set()
@@ -156,10 +153,10 @@ class Load:
             client.result()
 
 
-def generate(plain: Cluster, output: Path) -> None:
+def generate(plain: FrozenCluster, output: Path) -> None:
     with origin():
         for _ in range(ATTEMPTS):
-            with ThreeMembers(plain.programs) as cluster:
+            with FrozenCluster(plain.programs, members=len(MEMBERS)) as cluster:
                 try:
                     return _attempt(cluster, output / "killed")
                 except Unsuitable as reason:
@@ -167,7 +164,7 @@ def generate(plain: Cluster, output: Path) -> None:
     raise RuntimeError(f"none of {ATTEMPTS} runs was suitable")
 
 
-def _attempt(cluster: ThreeMembers, target: Path) -> None:
+def _attempt(cluster: FrozenCluster, target: Path) -> None:
     _prepare(cluster)
     refusing = [cluster.rest("GET", f"/v1/nodes/{node}")["uuid"] for node in REFUSED]
     load = Load(cluster)
@@ -225,15 +222,15 @@ def written(nodes: list[Any]) -> dict[str, Any]:
     return {it["metadata"]["id"]: {"name": it["metadata"]["name"], "extra": it["spec"].get("extra")} for it in nodes}
 
 
-def _prepare(cluster: ThreeMembers) -> None:
+def _prepare(cluster: FrozenCluster) -> None:
     cluster.start_members()
     cluster.start("image-cache")
     cluster.start("conductor")
-    fleet = Fleet(cluster)
-    fleet.node("unmanaged")
+    inventory = Inventory(cluster)
+    inventory.node("unmanaged")
     image = {"image_source": IMAGE_URL, "image_checksum": IMAGE_SHA256}
     for machine in MACHINES:
-        fleet.node(machine, options="--automated-clean false")
+        inventory.node(machine, options="--automated-clean false")
         cluster.rest("PATCH", f"/v1/nodes/{machine}", [{"op": "add", "path": "/instance_info", "value": image}])
     for verb in AVAILABLE:
         cluster.cli("node", verb, *MACHINES, "--wait")

@@ -20,14 +20,14 @@ import time
 from pathlib import Path
 from typing import Any
 
-from harness import outputs, web
-from harness.cluster import API, ORIGIN, Cluster, address, url
-from harness.processes import wait_until
-from harness.releases import write_json
+from tests.testbed.checks import wait_until
 
+from ..harness import outputs, web
+from ..harness.cluster import API, ORIGIN, FrozenCluster, address, url
+from ..harness.releases import write_json
 from . import devices
 from .common import IMAGE, IMAGE_SHA256, IMAGE_URL, MIB, await_state, kill_member, require_no_snapshot, stop_conductor
-from .stored_data import ACTIVE, AVAILABLE, WRONG_IMAGE, Fleet
+from .stored_data import ACTIVE, AVAILABLE, WRONG_IMAGE, Inventory
 
 # The image cache defers the raw digest of an image of at least this size.
 LARGE_BYTES = 1024 * MIB
@@ -67,8 +67,8 @@ SETTINGS = (
 
 
 class Sample:
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster, self.fleet = cluster, Fleet(cluster)
+    def __init__(self, cluster: FrozenCluster) -> None:
+        self.cluster, self.inventory = cluster, Inventory(cluster)
         agent = cluster.dir / cluster.write("agent", AGENT.format(program=cluster.programs / "bessemer-agent"))
         agent.chmod(0o700)
         self.fake = {"machines_dir": str(cluster.dir / "machines"), "agent_program": str(agent)}
@@ -86,7 +86,7 @@ class Sample:
 
     def node(self, name: str, *verbs: str, options: str = "") -> None:
         """Adds a node whose disk has a serial number, and so is recognized under another path."""
-        self.fleet.node(name, options=options)
+        self.inventory.node(name, options=options)
         (self.machine(name) / "disk.img.udev").write_text(f"E:ID_SERIAL_SHORT=disk-{name}\nE:ID_MODEL=Simulated\n")
         self.verbs(name, *verbs)
 
@@ -281,7 +281,7 @@ def _large_image(directory: Path, name: str) -> tuple[bytes, str]:
     return qcow2.read_bytes(), digest
 
 
-def generate(cluster: Cluster, output: Path) -> None:
+def generate(cluster: FrozenCluster, output: Path) -> None:
     target, sample = output / "level-6", Sample(cluster)
     digested, _ = _large_image(cluster.dir, "digested")
     deferred, deferred_digest = _large_image(cluster.dir, "deferred")

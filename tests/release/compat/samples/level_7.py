@@ -18,11 +18,10 @@ import shutil
 import time
 from pathlib import Path
 
-from harness import outputs, web
-from harness.cluster import ORIGIN, Cluster, url
-from harness.releases import write_json
-from harness.sealed import PROJECTS, SealedCluster
-
+from ..harness import outputs, web
+from ..harness.cluster import ORIGIN, FrozenCluster, url
+from ..harness.releases import write_json
+from ..harness.sealed import PROJECTS, create_keys, views
 from . import devices
 from .common import (
     IMAGE,
@@ -35,7 +34,7 @@ from .common import (
     require_no_snapshot,
     stop_conductor,
 )
-from .stored_data import AVAILABLE, WRONG_IMAGE, Fleet
+from .stored_data import AVAILABLE, WRONG_IMAGE, Inventory
 
 # Projects cannot use the names of images.
 BY_URL = f"--image {IMAGE_URL} --checksum {IMAGE_SHA256}"
@@ -78,13 +77,13 @@ HOLD_AFTER_WRITE = _steps({"step": "hold", "priority": 70})
 
 
 class Sample:
-    def __init__(self, cluster: SealedCluster) -> None:
-        self.cluster, self.fleet = cluster, Fleet(cluster)
+    def __init__(self, cluster: FrozenCluster) -> None:
+        self.cluster, self.inventory = cluster, Inventory(cluster)
         self.run, self.verbs = cluster.command, cluster.verbs
 
     def nodes(self, names: str, *verbs: str, options: str = "", disks: tuple[str, ...] = ("disk",)) -> None:
         for name in names.split():
-            self.fleet.node(name, options=f"--property disk_wait_seconds=4 {options}")
+            self.inventory.node(name, options=f"--property disk_wait_seconds=4 {options}")
             for disk in disks:
                 self.insert_disk(name, disk)
         self.verbs(names, *verbs)
@@ -267,7 +266,7 @@ class Sample:
         shutil.copytree(cluster.dir / "member", cluster.dir / "log")
         cluster.start("api")
         # The restart has dropped what is not stored, such as the progress of a boot.
-        write_json(target / "expected.json", cluster.outputs())
+        write_json(target / "expected.json", views(cluster))
         self.run("cluster snapshot")
         self.run("cluster backup cluster.backup")
         if outputs.chain_tip(cluster) != tip:
@@ -277,10 +276,10 @@ class Sample:
         return tip
 
 
-def generate(plain: Cluster, output: Path) -> None:
+def generate(plain: FrozenCluster, output: Path) -> None:
     target = output / "level-7"
-    with SealedCluster(plain.programs) as cluster, origin(), devices.serve():
-        cluster.create_keys()
+    with FrozenCluster(plain.programs, is_sealed=True) as cluster, origin(), devices.serve():
+        create_keys(cluster)
         for service in ("api", "image-cache", "conductor"):
             cluster.start(service)
         sample = Sample(cluster)

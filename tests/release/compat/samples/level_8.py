@@ -8,10 +8,9 @@ import shlex
 import time
 from pathlib import Path
 
-from harness.cluster import ORIGIN, Cluster, url
-from harness.releases import write_json
-from harness.sealed import SealedCluster
-
+from ..harness.cluster import ORIGIN, FrozenCluster, url
+from ..harness.releases import write_json
+from ..harness.sealed import create_keys
 from . import level_7
 from .common import IMAGE_SHA256, IMAGE_URL, await_state, origin, stop_conductor
 from .level_7 import BY_URL, INSTANCE_IMAGE
@@ -112,18 +111,18 @@ class Sample(level_7.Sample):
         self.run(f"node deploy sealed-ordered {BY_URL} {self.drive(SEALED['sealed-ordered'][0])}")
 
 
-def turns(cluster: Cluster) -> dict[str, str]:
+def turns(cluster: FrozenCluster) -> dict[str, str]:
     return {node["name"]: node["state"] for node in cluster.json("rollout", "status", "bios")["status"]["nodes"]}
 
 
-def firmware(cluster: Cluster) -> dict[str, object]:
+def firmware(cluster: FrozenCluster) -> dict[str, object]:
     return {"status": cluster.json("firmware", "status"), "rollouts": cluster.json("rollout", "list")}
 
 
-def generate(plain: Cluster, output: Path) -> None:
+def generate(plain: FrozenCluster, output: Path) -> None:
     target = output / "level-8"
-    with SealedCluster(plain.programs) as cluster, origin():
-        cluster.create_keys()
+    with FrozenCluster(plain.programs, is_sealed=True) as cluster, origin():
+        create_keys(cluster)
         for service in ("api", "image-cache", "conductor"):
             cluster.start(service)
         sample = Sample(cluster)

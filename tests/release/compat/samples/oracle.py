@@ -8,21 +8,20 @@ import io
 import json
 import re
 import tarfile
-import tempfile
 import tomllib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePath
 from typing import Any
 
-from harness import clock
-from harness.cluster import Cluster, Level5Cluster, toml_document
-from harness.history import Backup, stored_events
-from harness.namespace import run_isolated
-from harness.releases import decompress, write_compressed
-from harness.sealed import SealedCluster
-from harness.site import PLACEHOLDER
-from harness.three_hosts import ROOT
+from tests.testbed.toml import toml_document
+
+from ..harness import clock, sealed
+from ..harness.cluster import FrozenCluster
+from ..harness.history import Backup, stored_events
+from ..harness.releases import decompress, write_compressed
+from ..harness.site import PLACEHOLDER
+from ..harness.three_hosts import ROOT
 
 # These samples have an oracle of their own.
 OWN_ORACLE = ("killed", "upgraded")
@@ -69,17 +68,17 @@ def fixtures(release: Path) -> Iterator[Fixture]:
             yield Fixture(release, archive, paths, max(entries.values()))
 
 
-def generate(cluster: Cluster, releases: Sequence[Path], output: Path) -> None:
+def generate(cluster: FrozenCluster, releases: Sequence[Path], output: Path) -> None:
     target = output / "oracle"
     cluster.start("api")
     cluster.wait_until(lambda: feature_level(cluster), "the level of a new site")
     level = feature_level(cluster)
     cluster.stop("api")
     found = [fixture for release in releases for fixture in fixtures(release)]
-    write_index(target, [entry for it in found for entry in record_isolated(cluster.programs, level, target, it)])
+    write_index(target, [entry for it in found for entry in record(cluster.programs, level, target, it)])
 
 
-def feature_level(cluster: Cluster) -> int:
+def feature_level(cluster: FrozenCluster) -> int:
     return int(cluster.json("cluster", "status")["versions"]["feature_level"])
 
 
@@ -96,21 +95,10 @@ def save(reached: Backup, revision: int, target: Path, stem: str) -> dict[str, o
     return {"tip": reached.tip(revision), "reached": reached.tip(reached.header["revision"]), **files}
 
 
-def record_isolated(programs: Path, level: int, target: Path, fixture: Fixture) -> Any:
-    with tempfile.TemporaryDirectory() as scratch:
-        result = Path(scratch, "entries.json")
-
-        def record() -> None:
-            result.write_text(json.dumps(_record(programs, level, target, fixture)))
-
-        run_isolated(record)
-        return json.loads(result.read_text())
-
-
-def _record(programs: Path, level: int, target: Path, fixture: Fixture) -> list[object]:
-    kind = {"level-5": Level5Cluster, "level-7": SealedCluster, "level-8": SealedCluster}
+def record(programs: Path, level: int, target: Path, fixture: Fixture) -> list[Any]:
     print(f"  opening {fixture.stem(fixture.paths[0])}", flush=True)
-    with kind.get(fixture.archive.parts[0], Cluster)(programs) as cluster:
+    sample = fixture.archive.parts[0]
+    with FrozenCluster(programs, is_sealed=sample in ("level-7", "level-8"), is_level_5=sample == "level-5") as cluster:
         cluster.unpack(fixture.release / fixture.archive)
         cluster.env |= clock.starting_at(fixture.time)
         if fixture.is_backup:
@@ -133,9 +121,9 @@ def _record(programs: Path, level: int, target: Path, fixture: Fixture) -> list[
         return entries
 
 
-def _start_member(cluster: Cluster, path: str) -> Started:
-    if isinstance(cluster, SealedCluster):
-        cluster.log_in()
+def _start_member(cluster: FrozenCluster, path: str) -> Started:
+    if cluster.is_sealed:
+        sealed.log_in(cluster)
     if not path.endswith(".backup"):
         cluster.start("api", data_dir=path)
         return "start", cluster.client_env
@@ -145,7 +133,7 @@ def _start_member(cluster: Cluster, path: str) -> Started:
     return "restore", cluster.client_env
 
 
-def _start_host(cluster: Cluster, path: str) -> Started:
+def _start_host(cluster: FrozenCluster, path: str) -> Started:
     """Starts only the API service of a host, with the settings and tokens of the host's files."""
     host = path.partition("/")[0]
     text = (cluster.dir / host / "etc/api.toml").read_text().replace(PLACEHOLDER, ROOT)

@@ -5,15 +5,15 @@ import secrets
 import time
 from pathlib import Path
 
-from harness import clock, web
-from harness.cluster import RECORDER, Cluster, url
-from harness.processes import wait_until
-from harness.releases import write_json
+from tests.testbed.checks import wait_until
 
+from ..harness import clock, web
+from ..harness.cluster import RECORDER, FrozenCluster, url
+from ..harness.releases import write_json
 from .common import IMAGE_SHA256, IMAGE_URL, MIB, origin
 
 
-def generate(cluster: Cluster, output: Path) -> None:
+def generate(cluster: FrozenCluster, output: Path) -> None:
     key = cluster.write("url-key", secrets.token_hex(32) + "\n")
     # Logs and events mask signatures. The cache advertises a recording server, to which the agent then sends the URL.
     with origin(), web.serve(RECORDER, {}) as requested:

@@ -2,25 +2,18 @@
 
 from pathlib import Path
 
-from harness import outputs
-from harness.cluster import Cluster
-from harness.namespace import run_isolated
-from harness.releases import write_json
-from harness.site import OPERATOR_SETTING, PLACEHOLDER, Site
+from ..harness import outputs, site
+from ..harness.cluster import FrozenCluster
+from ..harness.releases import write_json
 
 
-def generate(cluster: Cluster, output: Path) -> None:
-    site = Site(cluster)
-
-    def populate() -> None:
-        site.init("one")
-        with open(site.etc / "conductor.toml", "a") as config:
-            config.write("\n" + OPERATOR_SETTING)
-        with site.serve("one"):
-            info = ("--driver-info=ipmi_address=127.0.0.1", "--driver-info=ipmi_password=sample")
-            cluster.cli("node", "create", "--name", "first", "--driver", "ipmi", *info)
-            write_json(output / "site/expected.json", {"nodes": site.nodes(), "tip": outputs.chain_tip(cluster)})
-
-    run_isolated(populate)
-    site.replace_in_configs(str(cluster.dir), PLACEHOLDER)
+def generate(cluster: FrozenCluster, output: Path) -> None:
+    with open(cluster.init(name="one", address=site.HOSTS["one"]) / "conductor.toml", "a") as config:
+        config.write("\n" + site.OPERATOR_SETTING)
+    cluster.start_host("one")
+    info = ("--driver-info=ipmi_address=127.0.0.1", "--driver-info=ipmi_password=sample")
+    cluster.cli("node", "create", "--name", "first", "--driver", "ipmi", *info)
+    write_json(output / "site/expected.json", {"nodes": site.nodes(cluster), "tip": outputs.chain_tip(cluster)})
+    cluster.stop("one")
+    site.replace_in_configs(cluster, str(cluster.dir), site.PLACEHOLDER)
     cluster.pack(output / "site/data.tar.zst", "one", "contexts.toml")

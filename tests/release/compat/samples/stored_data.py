@@ -9,10 +9,9 @@ import itertools
 import json
 from pathlib import Path
 
-from harness import outputs
-from harness.cluster import Cluster
-from harness.releases import write_json
-
+from ..harness import outputs
+from ..harness.cluster import FrozenCluster
+from ..harness.releases import write_json
 from .common import IMAGE, IMAGE_SHA256, IMAGE_URL, MIB, await_state, origin, stop_conductor
 
 PASSWORDS = {"ipmi-old-key": "sample-password-one", "ipmi-new-key": "sample-password-two"}
@@ -22,8 +21,10 @@ WRONG_IMAGE = ("--image", IMAGE_URL, "--checksum", "0" * 64)
 UPLOAD = IMAGE.replace(b"frozen", b"upload")
 
 
-class Fleet:
-    def __init__(self, cluster: Cluster) -> None:
+class Inventory:
+    """Adds nodes and other resources to a cluster."""
+
+    def __init__(self, cluster: FrozenCluster) -> None:
         self.cluster, self.cli = cluster, cluster.cli
         self._numbers = itertools.count(1)
 
@@ -81,16 +82,16 @@ class Fleet:
             cli("rollout", "apply", name, *image, "--name", name, "--wait", status=status)
 
 
-def generate(cluster: Cluster, output: Path) -> None:
-    fleet = Fleet(cluster)
+def generate(cluster: FrozenCluster, output: Path) -> None:
+    inventory = Inventory(cluster)
     old_key = cluster.cli("secrets", "key")
     cluster.write("secret-keys", old_key)
     with origin():
         for service in ("api", "image-cache", "conductor"):
             cluster.start(service)
-        fleet.add_resources()
-        fleet.ipmi_node("ipmi-old-key")
-        fleet.add_nodes(1)
+        inventory.add_resources()
+        inventory.ipmi_node("ipmi-old-key")
+        inventory.add_nodes(1)
         past = {"node": "active-1", "revision": cluster.json("node", "history", "active-1")[-1]["revision"]}
         cluster.cli("node", "set", "active-1", "--protected", "true")
 
@@ -100,8 +101,8 @@ def generate(cluster: Cluster, output: Path) -> None:
         cluster.write("secret-keys", cluster.cli("secrets", "key") + old_key)
         for service in ("api", "conductor"):
             cluster.start(service)
-        fleet.ipmi_node("ipmi-new-key")
-        fleet.add_nodes(2)
+        inventory.ipmi_node("ipmi-new-key")
+        inventory.add_nodes(2)
         stop_conductor(cluster)
 
     cluster.cli("cluster", "backup", "cluster.backup")

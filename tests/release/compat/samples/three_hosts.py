@@ -8,12 +8,10 @@ import shutil
 import uuid
 from pathlib import Path
 
-from harness import outputs
-from harness.cluster import Cluster
-from harness.namespace import run_isolated
-from harness.releases import write_json
-from harness.three_hosts import ADDRESSES, HOSTS, ThreeHosts
-
+from ..harness import outputs
+from ..harness.cluster import FrozenCluster
+from ..harness.releases import write_json
+from ..harness.three_hosts import ADDRESSES, HOSTS, ThreeHosts
 from .common import IMAGE
 
 # The options of each token, by its holder. The token is frozen as HOLDER.token.
@@ -27,22 +25,19 @@ TOKENS = {
 SETTINGS = ("backup.keep=1", "cleaning.minimum_level=clear", "image_copies=3")
 
 
-def generate(cluster: Cluster, output: Path) -> None:
+def generate(cluster: FrozenCluster, output: Path) -> None:
     site = ThreeHosts(cluster)
 
-    def populate() -> None:
-        with site:
-            _grow(site)
-            _add_data(cluster)
-            with site.client("one"):
-                cluster.cli("cluster", "snapshot")
-            # NATS would ignore the shifted clock of the tests, and refuse the certificates one day.
-            cluster.cli("cluster", "settings", "nats.url=off")
-            cluster.write("unused.join", cluster.cli("host", "join-token", "--valid-for", "7d"))
-            expected = {"outputs": site.outputs("one"), "tip": outputs.chain_tip(cluster)}
-            write_json(output / "three-hosts/expected.json", expected)
-
-    run_isolated(populate)
+    with site:
+        _grow(site)
+        _add_data(cluster)
+        with site.client("one"):
+            cluster.cli("cluster", "snapshot")
+        # NATS would ignore the shifted clock of the tests, and refuse the certificates one day.
+        cluster.cli("cluster", "settings", "nats.url=off")
+        cluster.write("unused.join", cluster.cli("host", "join-token", "--valid-for", "7d"))
+        expected = {"outputs": site.outputs("one"), "tip": outputs.chain_tip(cluster)}
+        write_json(output / "three-hosts/expected.json", expected)
     for store in cluster.dir.glob("*/var/nats"):
         shutil.rmtree(store)
     cluster.pack(output / "three-hosts/retired.tar.zst", "outdated", "retired")
@@ -77,7 +72,7 @@ def _grow(site: ThreeHosts) -> None:
     (cluster.dir / "four").rename(cluster.dir / "retired")
 
 
-def _add_data(cluster: Cluster) -> None:
+def _add_data(cluster: FrozenCluster) -> None:
     cluster.cli("node", "create", "--name", "owned", "--driver", "manual-management", "--owner", "team-a")
     cluster.cli("cluster", "settings", *SETTINGS)
     for holder, options in TOKENS.items():

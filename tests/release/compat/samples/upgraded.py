@@ -10,12 +10,10 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from harness import outputs
-from harness.history import Backup, stored_events
-from harness.releases import write_json
-from harness.sealed import PROJECTS
-from harness.three_members import MEMBERS, SealedMembers
-
+from ..harness import outputs, sealed
+from ..harness.cluster import MEMBERS, FrozenCluster
+from ..harness.history import Backup, stored_events
+from ..harness.releases import write_json
 from . import level_7, oracle
 from .common import await_state, origin, stop_conductor
 from .level_7 import BY_URL, HOLD_AFTER_WRITE, USER_DATA
@@ -69,10 +67,10 @@ def generate(programs: Mapping[str, Path], output: Path) -> None:
     """`programs` has the directory with the programs of each release, the oldest first."""
     target, tips = output / "upgraded", {}
     snapshots = {1: MEMBERS[0], len(programs) - 1: MEMBERS[1]}
-    with SealedMembers(next(iter(programs.values()))) as cluster, origin():
-        cluster.create_keys()
-        for project in PROJECTS:
-            cluster.add_to_token_file(project, "--role=operator", "--project", project)
+    with FrozenCluster(next(iter(programs.values())), members=len(MEMBERS), is_sealed=True) as cluster, origin():
+        sealed.create_keys(cluster)
+        for project in sealed.PROJECTS:
+            sealed.add_to_token_file(cluster, project, "--role=operator", "--project", project)
         sample = Sample(cluster)
         for number, (release, directory) in enumerate(programs.items(), 1):
             print(f"  running {release}", flush=True)
@@ -92,23 +90,29 @@ def generate(programs: Mapping[str, Path], output: Path) -> None:
             stop_conductor(cluster)
             cluster.stop("image-cache")
             tips[release] = outputs.chain_tip(cluster)
-            cluster.stop_members()
+            _stop_members(cluster)
         _save(cluster, target, tips)
 
 
-def _count_raises(cluster: SealedMembers) -> int:
+def _stop_members(cluster: FrozenCluster) -> None:
+    """Stops the members once all have applied the same commands."""
+    cluster.wait_until(lambda: len({cluster.cli("event", "verify", members=[it]) for it in MEMBERS}) == 1, "equal tips")
+    cluster.stop(*MEMBERS)
+
+
+def _count_raises(cluster: FrozenCluster) -> int:
     events = stored_events(cluster.dir / MEMBERS[0])
     return sum(it["event"]["type"] == "cluster.feature_level_raised" for it in events)
 
 
-def _save(cluster: SealedMembers, target: Path, tips: Mapping[str, str]) -> None:
+def _save(cluster: FrozenCluster, target: Path, tips: Mapping[str, str]) -> None:
     write_json(target / "facts.json", {"tips": tips, "time": time.time()})
     cluster.pack(target / "data.tar.zst", *level_7.KEYS, *MEMBERS, "cache", "machines")
     revisions = {member: stored_events(cluster.dir / member)[-1]["revision"] for member in MEMBERS}
 
     # The archive is complete, so the restart changes only a copy.
     cluster.start_members()
-    write_json(target / "expected.json", cluster.outputs())
+    write_json(target / "expected.json", sealed.views(cluster))
     entries = []
     for member, revision in revisions.items():
         cluster.cli("cluster", "backup", f"{member}.backup", members=[member])

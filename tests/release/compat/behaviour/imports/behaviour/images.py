@@ -1,0 +1,1 @@
+from tests.release.compat.behaviour.images import DISKS as DISKS

@@ -1,0 +1,1 @@
+from tests.release.compat.behaviour.lab import Lab as Lab

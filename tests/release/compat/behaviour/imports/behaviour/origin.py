@@ -1,0 +1,2 @@
+from tests.release.compat.behaviour.origin import ADDRESS as ADDRESS
+from tests.release.compat.behaviour.origin import URL as URL
