@@ -41,6 +41,8 @@ GROUPS = {
 }
 # The description of an argument that the introduction explains.
 NAME_OR_ID = r"((Names? or ids?|Id)( of the \w+)?\.)?"
+# A wrapped description may continue below the names. Only a name is followed by a gap, or fills the column of 16.
+SUBCOMMAND = re.compile(r"^  (\S+(?=  )|\S{16,})", re.MULTILINE)
 
 # An argument or option, and its description.
 Row = tuple[str, str]
@@ -74,7 +76,7 @@ def parse(path: list[str], text: str) -> Command:
     parts = re.split(r"^(\S.*):$", rest, flags=re.MULTILINE)
     sections = dict(zip(parts[1::2], parts[2::2], strict=True))
     lists = [sections.pop(title) for title in list(sections) if title.lower().endswith("commands")]
-    subcommands = [name for name in re.findall(r"^  (\S+)", "".join(lists), re.MULTILINE) if name != "help"]
+    subcommands = [name for name in SUBCOMMAND.findall("".join(lists)) if name != "help"]
     sections.pop("Exit codes", None)
     sections.pop("Examples", None)
     if len(path) > 1:
