@@ -1,1 +1,1 @@
-"""Tests how failed deployments are explained and repaired. `run` starts it."""
+"""How failed deployments are explained and repaired, and consoles by SSH."""

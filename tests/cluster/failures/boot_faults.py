@@ -72,17 +72,17 @@ def turn_off(server: Server) -> None:
 
 
 def read_script(server: Server, query: str = "") -> str:
-    return server.fetch(f"{server.lab.http_url}/v1/boot.ipxe?mac={server.board.mac}{query}").decode()
+    return server.fetch(f"{server.room.http_url}/v1/boot.ipxe?mac={server.board.mac}{query}").decode()
 
 
 def read_ramdisk(server: Server) -> None:
     with _ramdisk_lock:
         for path in re.findall(r"(?m)^(?:kernel|initrd) --name \S+ (\S+)", read_script(server)):
-            server.fetch(urljoin(f"{server.lab.http_url}/v1/", path))
+            server.fetch(urljoin(f"{server.room.http_url}/v1/", path))
 
 
 def read_missing_ramdisk(server: Server) -> None:
-    path = server.lab.ramdisk_dir / "initramfs.zst"
+    path = server.room.ramdisk_dir / "initramfs.zst"
     with _ramdisk_lock:
         hidden = path.rename(path.with_suffix(".hidden"))
         try:
@@ -96,23 +96,23 @@ def distrust_iso_server(server: Server) -> None:
         with suppress(ssl.SSLCertVerificationError):
             read_iso(server)
 
-    boots(boot, external_http_url=server.lab.https_url)(server)
+    boots(boot, external_http_url=server.room.https_url)(server)
 
 
 def use_shared_iso(boot: Callable[[Server], object]) -> Fault:
     """An ISO of another server has no boot token, so only the hardware identifies the node."""
-    return lambda server: boots(boot, deploy_iso=server.lab.publish(bytes(2048), name="deploy.iso"))(server)
+    return lambda server: boots(boot, deploy_iso=server.room.publish(bytes(2048), name="deploy.iso"))(server)
 
 
 def run_agent(server: Server) -> None:
     """Returns when the agent has logged its first line, which is about a failed attempt."""
     token = re.search(rb"token (\S+)", read_iso(server))
     server.boot_agent(token[1] if token else b"")
-    server.lab.wait_until(lambda: server.lab.log(f"agent-{server.name}"), "the agent's first attempt")
+    server.cluster.wait_until(lambda: server.cluster.log(f"agent-{server.name}"), "the agent's first attempt")
 
 
 def block_conductor(server: Server) -> None:
-    server.firewall = server.lab.conductor_firewall
+    server.firewall = server.room.conductor_firewall
     boots(run_agent)(server)
 
 
@@ -128,8 +128,8 @@ def present_other_uuid(server: Server) -> None:
 
 
 def trust_other_authority(server: Server) -> None:
-    server.lab.cli("pki", "init", "--dir=other-pki")
-    server.agent_options["ca-file"] = str(server.lab.dir / "other-pki/ca.pem")
+    server.cluster.cli("pki", "init", "--dir=other-pki")
+    server.agent_options["ca-file"] = str(server.cluster.dir / "other-pki/ca.pem")
     boots(run_agent)(server)
 
 

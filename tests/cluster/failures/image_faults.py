@@ -4,8 +4,7 @@ import gzip
 import json
 import struct
 
-from model.disks import GIB, MIB, image
-
+from ..model.disks import GIB, MIB, image
 from .row import Fault, Row
 from .server import Server
 
@@ -13,12 +12,12 @@ WRONG_DIGEST = "0" * 64
 
 
 def serves(content: bytes, status: int = 200) -> Fault:
-    return lambda server: server.deploy_options.update(server.lab.image_options(content, status))
+    return lambda server: server.deploy_options.update(server.room.image_options(content, status))
 
 
 def deploys_with(option: str, value: str) -> Fault:
     """The image has a URL of its own, because the cache remembers its findings about a source."""
-    return lambda server: server.deploy_options.update(server.lab.image_options(image(2)) | {option: value})
+    return lambda server: server.deploy_options.update(server.room.image_options(image(2)) | {option: value})
 
 
 def qcow2_overlay() -> bytes:
@@ -30,7 +29,7 @@ def qcow2_overlay() -> bytes:
 
 def list_other_files(server: Server) -> None:
     sums = f"{'1' * 64}  a.raw\n{'2' * 64}  b.raw\n"
-    deploys_with("checksum", server.lab.publish(sums.encode(), name="SHA256SUMS"))(server)
+    deploys_with("checksum", server.room.publish(sums.encode(), name="SHA256SUMS"))(server)
 
 
 def shrink_disk(server: Server) -> None:
@@ -43,7 +42,7 @@ def protect_disk(server: Server) -> None:
 
 
 def block_cache(server: Server) -> None:
-    server.firewall = server.lab.cache_firewall
+    server.firewall = server.room.cache_firewall
 
 
 def fail_writes(server: Server) -> None:

@@ -9,16 +9,18 @@ from http.client import HTTPConnection, HTTPSConnection
 from typing import Any
 from urllib.parse import urlsplit
 
-from model.disks import GIB
-from model.machine import Board, Machine, Running
 from tests.testbed.processes import Command, Process, output
 from tests.testbed.redfish import ROOT, Bmc, Json, Reply
 
+from ..model.disks import GIB
+from ..model.machine import Board, Machine, Running
 from .firewall import Firewall
-from .lab import Lab, Result
+from .room import Result, Room
 
 USERNAME, PASSWORD = "admin", "Tr0ub4dor-3"
 MANAGER = f"{ROOT}/Managers/1"
+# A root device hint that matches no disk.
+MODEL = "M0815"
 WAIT = "--wait", "--timeout=200"
 
 # Takes a request's method, target and headers. With `None`, the BMC responds as usual.
@@ -28,7 +30,7 @@ Interceptor = Callable[[str, str, Message], Reply | None]
 class FaultyBmc(Bmc["Server"]):
     def __init__(self, server: "Server") -> None:
         self.intercept: Interceptor = lambda *_: None
-        super().__init__(server.lab, server, host=server.address, login=(USERNAME, PASSWORD), has_managers=True)
+        super().__init__(server.cluster, server, host=server.address, login=(USERNAME, PASSWORD), has_managers=True)
 
     def respond(self, method: str, target: str, headers: Message, body: bytes) -> Reply:
         return self.intercept(method, target, headers) or super().respond(method, target, headers, body)
@@ -40,10 +42,10 @@ class FaultyBmc(Bmc["Server"]):
 class Server(Machine):
     """It has one disk, and its own loopback address, by which the conductor knows its requests."""
 
-    def __init__(self, lab: Lab) -> None:
-        self.lab, self._number = lab, next(lab.numbers)
+    def __init__(self, room: Room) -> None:
+        self.room, self.cluster, self._number = room, room.cluster, next(room.numbers)
         # A name that described the fault could satisfy a check of the error.
-        super().__init__(lab, f"node{self._number:03}")
+        super().__init__(room.cluster, f"node{self._number:03}")
         self.address = f"127.0.0.{self._number + 1}"
         self.disks.clear()
         self.install_disk("root", 8 * GIB)
@@ -57,7 +59,7 @@ class Server(Machine):
         self.agent_options: dict[str, str] = {}
         self.agent_wrapper: list[str] = []
         self.firewall: Firewall | None = None
-        self.deploy_options = dict(lab.good_image)
+        self.deploy_options = dict(room.good_image)
         self.bmc = FaultyBmc(self)
 
     def enroll(self, *options: str) -> "Server":
@@ -65,7 +67,7 @@ class Server(Machine):
         info = {"address": self.bmc.url, "username": USERNAME, "password": PASSWORD}
         words = [f"--driver-info=redfish_{key}={value}" for key, value in info.items()]
         words += [f"--port={self.board.mac}", "--automated-clean=false", "--property=disk_wait_seconds=1"]
-        self.lab.cli("node", "create", f"--name={self.name}", "--driver=redfish", *words, *options)
+        self.cluster.cli("node", "create", f"--name={self.name}", "--driver=redfish", *words, *options)
         output(self.order("manage"))
         return self
 
@@ -76,39 +78,43 @@ class Server(Machine):
 
     def set(self, *options: str, **driver_info: object) -> None:
         words = [f"--driver-info={key}={value}" for key, value in driver_info.items()]
-        self.lab.cli("node", "set", self.name, *options, *words)
+        self.cluster.cli("node", "set", self.name, *options, *words)
 
     def order(self, verb: str, *options: str) -> Result:
-        return self.lab.attempt("node", verb, self.name, *options, *WAIT)
+        return self.room.attempt("node", verb, self.name, *options, *WAIT)
 
     def deploy(self) -> Result:
         return self.order("deploy", *_options(self.deploy_options))
 
+    def fail_deployment(self) -> None:
+        """Creates the node, and has a deployment fail after its agent has connected."""
+        output(self.provide().order("deploy", *_options(self.deploy_options), f"--root-device=model={MODEL}"), status=1)
+
     def begin_deployment(self) -> None:
-        self.lab.cli("node", "deploy", self.name, *_options(self.deploy_options))
+        self.cluster.cli("node", "deploy", self.name, *_options(self.deploy_options))
 
     def begin_stalled_deployment(self) -> None:
         """Returns when the machine is in the boot loader, where it stays until `proceed`."""
         self.stalls = True
         self.begin_deployment()
-        self.lab.wait_until(lambda: self.running == Running.STALLED, f"{self.name} to boot")
+        self.cluster.wait_until(lambda: self.running == Running.STALLED, f"{self.name} to boot")
 
     def wait_for_operation(self, status: int = 0) -> None:
-        latest = self.lab.json("operation", "list", f"--node={self.name}")[0]
-        self.lab.cli("operation", "show", latest["id"], *WAIT, status=status)
+        latest = self.cluster.json("operation", "list", f"--node={self.name}")[0]
+        self.cluster.cli("operation", "show", latest["id"], *WAIT, status=status)
 
     def status(self) -> Any:
-        return self.lab.json("node", "show", self.name)["status"]
+        return self.cluster.json("node", "show", self.name)["status"]
 
     def logs(self, *options: str) -> str:
-        return self.lab.cli("node", "logs", self.name, *options)
+        return self.cluster.cli("node", "logs", self.name, *options)
 
     def fetch(self, url: str, headers: Mapping[str, str] = {}, method: str = "GET") -> bytes:
         """Sends a request from this server's address. Trusts only the cluster's authority."""
         host, source = urlsplit(url).netloc, (self.address, 0)
         client = HTTPConnection(host, timeout=60, source_address=source)
         if url.startswith("https:"):
-            client = HTTPSConnection(host, timeout=60, source_address=source, context=self.lab.trust())
+            client = HTTPSConnection(host, timeout=60, source_address=source, context=self.cluster.trust())
         with closing(client):
             client.request(method, url.partition(host)[2], headers=dict(headers))
             return client.getresponse().read()

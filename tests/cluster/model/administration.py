@@ -1,6 +1,7 @@
 """Requests that change the cluster's records, and must not touch a machine."""
 
 import json
+import shutil
 import time
 from copy import deepcopy
 from dataclasses import replace
@@ -34,7 +35,7 @@ def protect_disk(world: World, step: Step) -> None:
 
 def fast_track(world: World, step: Step) -> None:
     _give_up_idle_agent(world, world.node(step))
-    world.node(step).has_fast_track |= _set(world, step, "--driver-info=fast_track=true")
+    _set(world, step, "--driver-info=fast_track=true")
 
 
 def lease(world: World, step: Step) -> None:
@@ -82,7 +83,7 @@ def allocate(world: World, step: Step) -> None:
     if reach(world, node, ("available",)):
         options = [f"--resource-class={RESOURCE_CLASS}", f"--candidate-node={node.name}"]
         options += [f"--owner={node.project}"] if node.project else []
-        reply = world.services.command("allocation", "create", *options)
+        reply = world.session.command("allocation", "create", *options)
         if world.record("allocate", reply, False):
             node.occupant = next(world.numbers)
             node.is_allocated |= bool(reply.json()["status"].get("node_id"))
@@ -96,7 +97,7 @@ def swap_addresses(world: World, _step: Step) -> None:
         for node in first, second:
             _give_up_idle_agent(world, node)
             options = world.addresses[node.address].options()
-            world.record("swap-addresses", world.services.command("node", "set", node.name, *options), True)
+            world.record("swap-addresses", world.session.command("node", "set", node.name, *options), True)
             node.is_uncertain = True
 
 
@@ -107,43 +108,39 @@ def accept_machine(world: World, step: Step) -> None:
         if machine.name != node.name and any(each.port for each in world.machines.values()):
             # The node's link would name another machine's switch port, and the model has no LLDP.
             return
-        # Accepting a BMC without an identity would turn the comparison off.
-        board, machine.is_anonymous = machine.board, False
+        board = machine.board
         is_new = all(other.board != board for other in world.records.nodes.values())
-        if world.equipment.bmc == "sled" and not is_new and board != node.board:
-            # Without a UUID, the cluster cannot tell that the machine is another node's.
-            return
         if is_new and world.equipment.forces_power:
             # Power sync brings the accepted machine into the node's recorded state.
-            is_on_record = world.services.power(node.name) == "power on"
+            is_on_record = world.session.power(node.name) == "power on"
             with machine.lock:
                 machine.may_be_restarted |= is_on_record and not machine.is_on()
                 machine.is_in_use &= is_on_record
-        reply = world.services.command("node", "accept-machine", node.name)
+        reply = world.session.command("node", "accept-machine", node.name)
         if is_new and not reply.is_accepted:
             # The idle limit's power request may have been pending.
-            world.services.wait_until(lambda: not world.services.status(node.name).is_busy, "the node to rest")
-            reply = world.services.command("node", "accept-machine", node.name)
-        if world.record("accept-machine", reply, is_new) and is_new:
+            world.cluster.wait_until(lambda: not world.session.status(node.name).is_busy, "the node to rest")
+            reply = world.session.command("node", "accept-machine", node.name)
+        if world.record("accept-machine", reply, is_new and not machine.is_anonymous) and is_new:
             if node.vlans or not world.equipment.has_boot_token:
-                world.services.cli("port", "set", node.board.mac, f"--address={board.mac}")
+                world.cluster.cli("port", "set", node.board.mac, f"--address={board.mac}")
             node.board = board
 
 
 def revert(world: World, step: Step) -> None:
     """Returns a node to `active` after a rebuild that left its disks alone."""
     node = world.node(step)
-    if not reach(world, node, ()) or world.services.status(node.name).state != "deploy failed":
+    if not reach(world, node, ()) or world.session.status(node.name).state != "deploy failed":
         return
-    if world.record("revert", world.services.command("node", "abort", node.name), node.is_revertible):
+    if world.record("revert", world.session.command("node", "abort", node.name), node.is_revertible):
         return_to_earlier(world, node)
 
 
 def backup(world: World, _step: Step) -> None:
-    world.record("backup", world.services.command("cluster", "backup", "backup"), True)
+    world.record("backup", world.session.command("cluster", "backup", "backup"), True)
     world.backup = deepcopy(world.records)
     for node in world.records.nodes.values():
-        saved, state = world.backup.nodes[node.name], world.services.status(node.name).state
+        saved, state = world.backup.nodes[node.name], world.session.status(node.name).state
         saved.has_held_work = bool(world.orders_of(node)) or (node.is_held and node.has_held_work)
         saved.is_unverified = state == "available" or (node.is_held and node.is_unverified)
         if any(order.may_wipe for order in world.orders_of(node)):
@@ -154,14 +151,20 @@ def backup(world: World, _step: Step) -> None:
 def restore(world: World, _step: Step) -> None:
     if not world.backup:
         return
-    world.services.crash(*world.services.conductors, "api")
+    cluster = world.cluster
+    for service in *cluster.conductors, "api":
+        cluster.crash(service)
     world.judge()
     world.records, world.orders, world.preview = deepcopy(world.backup), [], None
     for node in world.records.nodes.values():
         node.is_held = node.is_uncertain = True
         node.is_described = node.is_revertible = False
         networks.forget_port(world, node)
-    world.services.restore("backup")
+    shutil.rmtree(cluster.dir / "api")
+    address = cluster.address("api")
+    cluster.cli("cluster", "restore", "backup", "--data-dir=api", "--member-id=1", f"--address={address}")
+    for service in "api", *cluster.conductors:
+        cluster.start_again(service, cluster.programs)
     world.proceed()
     # Gives stale orders the time to act.
     time.sleep(2)
@@ -176,4 +179,4 @@ def _give_up_idle_agent(world: World, node: Node) -> None:
 
 
 def _set(world: World, step: Step, option: str) -> bool:
-    return world.record(step.action, world.services.command("node", "set", world.node(step).name, option), False)
+    return world.record(step.action, world.session.command("node", "set", world.node(step).name, option), False)

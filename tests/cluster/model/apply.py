@@ -19,7 +19,7 @@ def apply(world: World, step: Step) -> None:
     request = _build_request(world, step, node)
     order, must_succeed = _expect(world, step, node, request)
     known = _operation_ids(world, node)
-    command = Command(world.services, ["apply", "-f", manifests.write(world, step, request)], has_terminal=False)
+    command = Command(world.session, ["apply", "-f", manifests.write(world, step, request)], has_terminal=False)
     _judge(world, step, command, order, must_succeed, known)
 
 
@@ -29,7 +29,7 @@ def ask(world: World, step: Step) -> None:
     node, step = _prepare(world, step), Step("ask", step.options | {"image": "new"})
     request = _build_request(world, step, node)
     order, must_succeed = _expect(world, step, node, request)
-    command = Command(world.services, ["apply", "-f", manifests.write(world, step, request)], has_terminal=True)
+    command = Command(world.session, ["apply", "-f", manifests.write(world, step, request)], has_terminal=True)
     if command.await_question():
         world.prompt = Prompt(step, request, replace(node), command, bool(order and order.may_erase), world.position)
         world.tally["ask", "succeeded"] += 1
@@ -70,7 +70,7 @@ def _build_request(world: World, step: Step, node: Node) -> Request:
     system = node.unadopted or (node.earlier if node.is_revertible else node.deployment)
     # New user data alone does not reinstall a host.
     if system and system.source and not step["image"] and (not drive or step["kind"] == "host"):
-        if not drive or world.services.status(node.name).state == "active":
+        if not drive or world.session.status(node.name).state == "active":
             return Request(image="same", drive=drive, source=system.source)
     world.origin.publish_aside()
     source = world.origin.source(f"build-{world.origin.last_build}")
@@ -79,7 +79,7 @@ def _build_request(world: World, step: Step, node: Node) -> Request:
 
 def _expect(world: World, step: Step, node: Node, request: Request) -> tuple[Order | None, bool]:
     """Returns the order that the manifest amounts to, if any, and whether `apply` must succeed."""
-    state, own = world.services.status(node.name).state, manifests.origin(step)
+    state, own = world.session.status(node.name).state, manifests.origin(step)
     if node.origin not in (None, own):
         return None, False
     is_own = node.origin == own or node.possible_origins <= {own}
@@ -113,14 +113,14 @@ def _judge(
     node, own = world.node(step), manifests.origin(step)
     if not must_succeed and not command.has_ended(PATIENCE_SECONDS):
         if not (world.is_erasing(node) and command.has_ended(ERASURE_SECONDS)):
-            world.services.command("node", "abort", node.name)
+            world.session.command("node", "abort", node.name)
     reply = command.reply()
-    started = [each["kind"] for each in world.services.operations(node.name) if each["id"] not in known]
+    started = [each["kind"] for each in world.session.operations(node.name) if each["id"] not in known]
     if order and order.verb != "abort" and any(order.verb in kind for kind in started):
         node.is_described = False
         world.begin(order)
         world.settle(node)
-        if reply.is_accepted and world.services.status(node.name).state != VERBS[order.verb].goal:
+        if reply.is_accepted and world.session.status(node.name).state != VERBS[order.verb].goal:
             raise Violation(Rule.REPORTED, "apply reported a failed order as a success", reply.text)
         node.origin = own
     elif order and "abort" in started:
@@ -137,4 +137,4 @@ def _judge(
 
 
 def _operation_ids(world: World, node: Node) -> set[str]:
-    return {operation["id"] for operation in world.services.operations(node.name)}
+    return {operation["id"] for operation in world.session.operations(node.name)}

@@ -19,23 +19,23 @@ def duplicate(world: World, step: Step) -> None:
     power_sync.settle(world)
     spare = f"spare-{node.name}"
     is_sled = world.equipment.bmc == "sled"
-    if not world.services.command("node", "show", spare).is_accepted and not world.create_spare(node.name):
+    if not world.session.command("node", "show", spare).is_accepted and not world.create_spare(node.name):
         world.tally["duplicate", "refused"] += 1
         return
     url, checksum = world.origin.source(f"build-{world.origin.last_build}")
     # A duplicate by address alone may switch the power of a machine without a system.
-    may_switch = is_sled and step["verb"].startswith("power") and not node.deployment
+    may_switch = is_sled and step["verb"].startswith("power") and not (node.deployment or node.unadopted)
     verbs = ["manage", *(["provide"] if step["verb"] == "deploy" else []), "" if may_switch else step["verb"]]
     for verb in filter(None, verbs):
         options = [f"--image={url}", f"--checksum={checksum}"] if verb == "deploy" else []
-        world.services.command("node", *verb.split("-"), spare, *options)
+        world.session.command("node", *verb.split("-"), spare, *options)
 
         def is_at_rest() -> bool:
             world.judge()
-            return not world.services.status(spare).is_busy
+            return not world.session.status(spare).is_busy
 
-        world.services.wait_until(is_at_rest, f"{spare} to rest")
+        world.cluster.wait_until(is_at_rest, f"{spare} to rest")
     if is_sled:
         # The duplicate has the node's address, which a later step may give to the other node.
-        world.services.command("node", "delete", spare)
+        world.session.command("node", "delete", spare)
     world.tally["duplicate", "succeeded"] += 1

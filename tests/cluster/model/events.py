@@ -10,7 +10,7 @@ from .disks import GIB, MIB
 from .machine import Machine, Running
 from .oracle import expect_roots, harmless_roots
 from .ports import SERVICE_VLANS
-from .services import IDLE_SECONDS
+from .session import IDLE_SECONDS
 from .steps import Step
 from .world import World
 
@@ -112,12 +112,14 @@ def wait(world: World, _step: Step) -> None:
 
 
 def kill(world: World, step: Step) -> None:
-    services = [step["process"]] if step["process"] else world.services.conductors
-    world.services.crash(*services)
+    victims = [step["process"]] if step["process"] else world.cluster.conductors
+    for service in victims:
+        world.cluster.crash(service)
     moving = [node for node in world.records.nodes.values() if world.switch.stalled(node.name)]
     for node in moving:
         world.end_switch_stall(node, is_late=True)
-    world.services.revive(*services)
+    for service in victims:
+        world.cluster.start_again(service, world.cluster.programs)
     for node in moving:
         world.settle(node)
 

@@ -8,6 +8,9 @@ from collections.abc import Collection
 
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
+from hypothesis.configuration import set_hypothesis_home_dir
+
+from tests.testbed.cluster import TARGET
 
 from .actions import ACTIONS, NETWORK_ACTIONS
 from .steps import Step, parse
@@ -118,6 +121,7 @@ def sequence(number: int, actions: Collection[str]) -> list[Step]:
         derandomize=False,
         suppress_health_check=list(HealthCheck),
     )
+    set_hypothesis_home_dir(TARGET / "hypothesis")
     seed(number)(configure(generate))()
     # The first examples are deliberately trivial.
     return examples[-1]

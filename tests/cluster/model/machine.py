@@ -22,7 +22,6 @@ from .disks import GIB, Disk
 from .equipment import Equipment
 from .ports import IDLE_VLAN, SERVICE_VLANS, Port
 from .python_agent import PythonAgent
-from .services import Services
 
 # The smallest disk starts out protected, so the default choice of a root disk must pass it over.
 DISK_SIZES = {"small": 6 * GIB, "large": 8 * GIB, "data": 4 * GIB}
@@ -70,12 +69,11 @@ class AgentProcess:
 
 
 class Machine(System):
-    def __init__(self, cluster: Cluster, name: str) -> None:
+    def __init__(self, cluster: Cluster, name: str, equipment: Equipment | None = None) -> None:
         super().__init__("Legacy")
         self.name, self._cluster = name, cluster
-        # Other suites have clusters of their own, without the model's equipment.
-        self._services = cluster if isinstance(cluster, Services) else None
-        self.equipment = self._services.equipment if self._services else Equipment()
+        # Other tests give no equipment, and their machines do not boot over the network.
+        self._is_modelled, self.equipment = equipment is not None, equipment or Equipment()
         self._dir = cluster.dir / f"machine-{name}"
         self._dir.mkdir()
         self._numbers = count(1)
@@ -115,7 +113,7 @@ class Machine(System):
         for role, size in DISK_SIZES.items():
             self.install_disk(role, size)
         self.has_changed_disks = False
-        if self._services:
+        if self._is_modelled:
             cluster.callback(self.power_off)
 
     def install_board(self) -> None:
@@ -127,7 +125,7 @@ class Machine(System):
 
     def install_disk(self, role: str, size: int) -> None:
         self.disks[role] = Disk(self._dir, f"{self.name}-{role}-{next(self._numbers)}", size)
-        if self._services:
+        if self._is_modelled:
             self.disks[role].write_deep_data()
 
     def slot(self, index: int) -> Path:
@@ -176,7 +174,7 @@ class Machine(System):
         cd = (self.media["CD"] or "") if target == "Cd" else ""
         if self.boot["Enabled"] == "Once":
             self.boot |= {"Target": "None", "Enabled": "Disabled"}
-        if target == "Pxe" and self._services:
+        if target == "Pxe" and self._is_modelled:
             self.running = Running.FIRMWARE
             threading.Thread(target=self._boot_network, args=[self._boots], daemon=True).start()
         elif cd.endswith(PYTHON_AGENT_ISO):
@@ -225,10 +223,10 @@ class Machine(System):
             self.running = Running.FIRMWARE
 
     def _start_agent(self) -> None:
-        if self._services and self.equipment.has_python_agent:
+        if self.equipment.has_python_agent:
             system = {"system_uuid": self.board.uuid, "serial_number": self.board.serial}
             disks = {str(self.slot(index)): disk for index, disk in enumerate(self.disks.values())}
-            self._agent = PythonAgent(self._services.rest_url, self._services.trust(), self.board.mac, system, disks)
+            self._agent = PythonAgent(self._cluster.rest_url, self._cluster.trust(), self.board.mac, system, disks)
         else:
             self._agent = AgentProcess(self._spawn_agent())
         self.running = Running.AGENT

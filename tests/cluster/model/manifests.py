@@ -20,7 +20,7 @@ def origin(step: Step) -> tuple[str, str]:
 def write(world: World, step: Step, request: Request) -> str:
     """Returns the name of a new file with the manifest and its Secrets."""
     documents = _host(world, step, request) if step["kind"] == "host" else [_node(world, step, request)]
-    return world.services.write(f"manifest-{next(world.numbers)}.yaml", "\n---\n".join(map(json.dumps, documents)))
+    return world.cluster.write(f"manifest-{next(world.numbers)}.yaml", "\n---\n".join(map(json.dumps, documents)))
 
 
 def _node(world: World, step: Step, request: Request) -> Json:

@@ -15,15 +15,15 @@ def isolate(world: World, step: Step) -> None:
         return
     vlans = {"idle": IDLE_VLAN, "provisioning": PROVISIONING_VLAN, "rescuing": RESCUING_VLAN}
     settings = [f"ironic_networking.{name}_network=access/native_vlan={vlan}" for name, vlan in vlans.items()]
-    world.services.cli("cluster", "settings", f"ironic_networking.url={world.switch.url}", *settings)
+    world.cluster.cli("cluster", "settings", f"ironic_networking.url={world.switch.url}", *settings)
     for node in [world.node(step)] if step["node"] else world.records.nodes.values():
         world.machine(node).connect(Port())
         node.owner = f"owner-{node.name}"
         node.data = node.data.with_first_owner(node.owner)
-        world.services.cli("node", "set", node.name, "--network-interface=ironic-networking", f"--owner={node.owner}")
+        world.cluster.cli("node", "set", node.name, "--network-interface=ironic-networking", f"--owner={node.owner}")
         link = [f"--local-link-connection={pair}" for pair in (f"switch_id={SWITCH_ID}", f"port_id={node.name}")]
         node.vlans = _new_vlans(world, step)
-        world.services.cli("port", "set", node.board.mac, *link, _switchport(node.vlans))
+        world.cluster.cli("port", "set", node.board.mac, *link, _switchport(node.vlans))
     world.tally["isolate", "succeeded"] += 1
 
 
@@ -34,7 +34,7 @@ def assign_vlan(world: World, step: Step) -> None:
         return
     vlans, machine = _new_vlans(world, step), world.machines[node.name]
     is_at_rest = not world.orders_of(node) and not node.is_held
-    reply = world.services.command("port", "set", node.board.mac, _switchport(vlans))
+    reply = world.session.command("port", "set", node.board.mac, _switchport(vlans))
     is_known = is_at_rest and node.deployment is not None and not node.is_uncertain
     if not world.record("assign-vlan", reply, is_known and not node.earlier_users):
         return

@@ -110,7 +110,6 @@ class Node:
     inspected: frozenset[str] = field(default=frozenset(), compare=False)
     occupant: int = 0
     is_allocated: bool = False
-    has_fast_track: bool = field(default=False, compare=False)
     is_protected: bool = False
     is_held: bool = False
     # While it is held: whether the backup has an unfinished order, or has the node as `available`.

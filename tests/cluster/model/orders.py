@@ -20,7 +20,7 @@ from .oracle import (
     unprotected,
 )
 from .records import Preview, Request
-from .services import Reply
+from .session import Reply
 from .steps import Step
 from .switch import STALLS
 from .verbs import UNPROVIDED_STATES, VERBS, next_verb
@@ -61,12 +61,12 @@ def reach(world: World, node: Node, states: tuple[str, ...]) -> bool:
         release(world, Step("release"))
     power_sync.settle(world)
     tried = set()
-    while states and not node.is_held and (state := world.services.status(node.name).state) not in states:
+    while states and not node.is_held and (state := world.session.status(node.name).state) not in states:
         if (verb := next_verb(state, states[0])) in tried:
             return False
         tried.add(verb)
         if node.is_protected:
-            node.is_protected = not world.services.command("node", "set", node.name, "--protected=false").is_accepted
+            node.is_protected = not world.session.command("node", "set", node.name, "--protected=false").is_accepted
         give(world, Step(verb, {"node": node.name, "blind": "yes", "drive": "new"}))
     return not node.is_held
 
@@ -85,7 +85,7 @@ def release(world: World, step: Step) -> None:
     nodes = world.records.nodes.values()
     if any(node.is_held for node in nodes):
         options = ["--keep-available"] if step["keep"] else []
-        world.record("release", world.services.command("cluster", "release", "--all", *options), True)
+        world.record("release", world.session.command("cluster", "release", "--all", *options), True)
         for node in nodes:
             node.is_held = False
 
@@ -94,7 +94,7 @@ def prepare(world: World, _step: Step) -> None:
     if not world.origin.gate.is_set():
         world.proceed()
     url, checksum = world.origin.source()
-    reply = world.services.command("image", "prepare", url, f"--checksum={checksum}", f"--name={IMAGE_NAME}")
+    reply = world.session.command("image", "prepare", url, f"--checksum={checksum}", f"--name={IMAGE_NAME}")
     if world.record("prepare", reply, not world.origin.is_missing):
         world.images.append((reply.json()["resolved"]["id"], world.origin.build))
 
@@ -160,7 +160,7 @@ def build_request(world: World, step: Step) -> Request:
     drive = None if is_rebuild else ""
     if step["drive"]:
         drive = f"drive-{next(world.numbers)}"
-        options.append(f"--user-data={world.services.write(drive, user_data(drive))}")
+        options.append(f"--user-data={world.cluster.write(drive, user_data(drive))}")
     if step["reset"]:
         options.append(f"--reset={step['reset']}")
         hint, drive = ({}, drive) if step["reset"] == "root-disk" else (hint, "")
@@ -169,7 +169,7 @@ def build_request(world: World, step: Step) -> Request:
 
 def expect(world: World, name: str, node: Node, request: Request, state: str = "") -> Order:
     """Returns what an order would permit and promise if it were given now, or else in `state`."""
-    verb, machine, state = VERBS[name], world.machine(node), state or world.services.status(node.name).state
+    verb, machine, state = VERBS[name], world.machine(node), state or world.session.status(node.name).state
     # `power on` needs no identity from the BMC.
     is_valid = (
         world.addresses[node.address].system.board == node.board if name == "power-on" else world.is_reachable(node)
@@ -245,7 +245,7 @@ def _expect_other_disks(world: World, order: Order) -> None:
     node, machine = order.node, world.machine(order.node)
     old = order.old_system = old_system(machine, node)
     # `apply` cleans such a node first.
-    if world.services.status(node.name).state in UNPROVIDED_STATES or world.equipment.has_python_agent:
+    if world.session.status(node.name).state in UNPROVIDED_STATES or world.equipment.has_python_agent:
         return
     kept = [disk for disk in unprotected(machine, node) if not (order.must_wipe and order.wipes(disk))]
     roots = (order.writes and order.writes.roots) or frozenset()
@@ -259,7 +259,7 @@ def _expect_other_disks(world: World, order: Order) -> None:
 def _as_retry(world: World, deploy: Order, request: Request) -> Order:
     """After a failed rebuild that left the system intact, the REST target `active` is a rebuild."""
     node = deploy.node
-    if world.services.status(node.name).state != "deploy failed":
+    if world.session.status(node.name).state != "deploy failed":
         return deploy
     order = expect(world, "rebuild", node, replace(request, hint=request.hint or None))
     assert order.writes and deploy.writes
@@ -294,7 +294,7 @@ def _submit(world: World, step: Step, request: Request, order: Order) -> bool:
 
 def _by_cli(world: World, step: Step, request: Request) -> Reply:
     options = VERBS[step.action].cli_options + request.cli_options
-    return world.services.command("node", *step.action.split("-"), world.node(step).name, *options)
+    return world.session.command("node", *step.action.split("-"), world.node(step).name, *options)
 
 
 def _by_rest(world: World, step: Step, request: Request) -> Reply:
@@ -307,9 +307,9 @@ def _by_rest(world: World, step: Step, request: Request) -> Reply:
         if request.hint:
             changes["/root_device"] = request.hint
         patch = [{"op": "add", "path": f"/instance_info{key}", "value": value} for key, value in changes.items()]
-        if patch and not (reply := world.services.request("PATCH", path, patch)).is_accepted:
+        if patch and not (reply := world.session.request("PATCH", path, patch)).is_accepted:
             return reply
     if request.drive:
         body["configdrive"] = {"user_data": user_data(request.drive)}
     kind = "power" if step.action.startswith("power") else "provision"
-    return world.services.request("PUT", f"{path}/states/{kind}", body)
+    return world.session.request("PUT", f"{path}/states/{kind}", body)

@@ -7,7 +7,7 @@ from . import oracle
 from .machine import Machine, Running
 from .oracle import Deployment, Order, Rule, Violation
 from .origin import Origin
-from .services import Services, Status
+from .session import Session, Status
 from .tenants import Data, Staged
 from .verbs import VERBS
 
@@ -130,9 +130,9 @@ def _check_success(order: Order, machine: Machine, numbers: Iterator[int]) -> No
         machine.is_in_use = True
 
 
-def check_operations(services: Services, orders: list[Order]) -> None:
+def check_operations(session: Session, orders: list[Order]) -> None:
     """Judges the operation of each order for one node, and the exit code of a wait for it."""
-    operations = services.operations(orders[0].node.name)
+    operations = session.operations(orders[0].node.name)
     for order in reversed(orders):
         if order.verb not in ("deploy", "rebuild", "undeploy", "adopt", "provide") or not order.has_operation:
             continue
@@ -143,6 +143,6 @@ def check_operations(services: Services, orders: list[Order]) -> None:
         oracle.check_operation(order, operation)
         if (
             operation["state"] != "succeeded"
-            and services.command("operation", "show", operation["id"], "--wait").is_accepted
+            and session.command("operation", "show", operation["id"], "--wait").is_accepted
         ):
             raise Violation(Rule.REPORTED, "a wait succeeded without its order", str(operation))

@@ -7,7 +7,6 @@ from .world import POLL_SECONDS, World
 
 # A BMC without an identity is asked again for 3 s, once for the poll and once for the request.
 SYNC_SECONDS = 30
-UNPOLLED_STATES = "enroll", "adopt failed"
 
 
 def is_polled(world: World, node: Node) -> bool:
@@ -15,7 +14,7 @@ def is_polled(world: World, node: Node) -> bool:
     if not world.equipment.sync or world.orders_of(node) or (node.is_held and node.has_held_work):
         return False
     # Nothing is recorded while the BMC reports no identity.
-    return world.is_reachable(node) and world.services.status(node.name).state not in UNPOLLED_STATES
+    return world.is_reachable(node) and world.session.status(node.name).state != "enroll"
 
 
 def settle(world: World) -> None:
@@ -24,7 +23,7 @@ def settle(world: World) -> None:
         if not is_polled(world, node):
             continue
         machine, deadline = world.machine(node), time.monotonic() + SYNC_SECONDS
-        while (power := world.services.power(node.name)) != ("power on" if machine.is_on() else "power off"):
+        while (power := world.session.power(node.name)) != ("power on" if machine.is_on() else "power off"):
             world.judge()
             if time.monotonic() > deadline:
                 raise Violation(
@@ -36,10 +35,7 @@ def settle(world: World) -> None:
 
 def is_forced(world: World, node: Node) -> bool:
     """Whether power sync must undo a press of the power button."""
-    if not world.equipment.forces_power or node.is_held or not is_polled(world, node):
-        return False
-    # An idle agent's machine is left to its timeout.
-    return not node.has_fast_track
+    return world.equipment.forces_power and not node.is_held and is_polled(world, node)
 
 
 def check_forced(world: World, node: Node, is_on: bool) -> None:

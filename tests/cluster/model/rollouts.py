@@ -5,7 +5,7 @@ from dataclasses import replace
 from .oracle import Order, Rule, Violation
 from .orders import build_request, expect, reach
 from .records import Rollout
-from .services import Reply
+from .session import Reply
 from .steps import Step
 from .verbs import VERBS
 from .world import World
@@ -25,7 +25,7 @@ def start(world: World, step: Step) -> None:
     options += [f"--health-url={world.origin.url}/health/{rollout.name}", "--health-limit=1h"]
     options += ["--rebuild"] if verb == "rebuild" else []
     selection = [f"--select=state={VERBS[verb].sources[0]}"] if rollout.is_selected else reversed(nodes)
-    reply = world.services.command("rollout", "apply", *selection, *options)
+    reply = world.session.command("rollout", "apply", *selection, *options)
     if not rollout.is_selected:
         reply = _check_named(world, rollout, reply)
     if world.record("rollout", reply, all(order.must_succeed for order in orders)):
@@ -39,7 +39,7 @@ def _check_named(world: World, rollout: Rollout, reply: Reply) -> Reply:
         if any(node.is_protected for node in rollout.waiting.values()):
             raise Violation(Rule.REPORTED, "a rollout skipped a named node and reported success", reply.text)
         return reply
-    status = world.services.command("rollout", "status", rollout.name)
+    status = world.session.command("rollout", "status", rollout.name)
     if status.is_accepted and all(node["state"] != "skipped" for node in status.json()["status"]["nodes"]):
         raise Violation(Rule.REPORTED, "a rollout was started and reported a failure", reply.text)
     return status if status.is_accepted else reply
@@ -47,7 +47,7 @@ def _check_named(world: World, rollout: Rollout, reply: Reply) -> Reply:
 
 def pause(world: World, _step: Step) -> None:
     if rollout := world.records.rollout:
-        if world.record("pause", world.services.command("rollout", "pause", rollout.name), False):
+        if world.record("pause", world.session.command("rollout", "pause", rollout.name), False):
             world.origin.healthy.add(rollout.name)
 
 
@@ -61,13 +61,13 @@ def resume(world: World, _step: Step) -> None:
     world.origin.healthy.add(rollout.name)
 
     def has_ended() -> bool:
-        state = world.services.json("rollout", "status", rollout.name)["status"]["state"]
+        state = world.cluster.json("rollout", "status", rollout.name)["status"]["state"]
         if state in ("paused", "stopped"):
-            world.services.command("rollout", "resume", rollout.name)
+            world.session.command("rollout", "resume", rollout.name)
         _follow(world, rollout, orders)
         return state in ("completed", "aborted")
 
-    world.services.wait_until(has_ended, f"{rollout.name} to end")
+    world.cluster.wait_until(has_ended, f"{rollout.name} to end")
     world.records.rollout = None
     world.tally["resume", "succeeded"] += 1
 
@@ -88,14 +88,14 @@ def _expect(world: World, rollout: Rollout) -> list[Order]:
 
 def _follow(world: World, rollout: Rollout, orders: list[Order]) -> None:
     """Judges the orders of the nodes whose turn has come."""
-    status = world.services.json("rollout", "status", rollout.name)["status"]
+    status = world.cluster.json("rollout", "status", rollout.name)["status"]
     turns = {node["name"]: node for node in status["nodes"]}
     due = [order for order in orders if order.node.name in rollout.waiting]
     due = [order for order in due if turns[order.node.name]["state"] != "pending"]
     for order in due:
         node, turn = order.node, turns[order.node.name]
         del rollout.waiting[node.name]
-        world.services.trace(f"  {rollout.name}: node {node.name} is {turn['state']}. {turn.get('reason', '')}")
+        world.session.trace(f"  {rollout.name}: node {node.name} is {turn['state']}. {turn.get('reason', '')}")
         if turn["state"] in ("skipped", "failed") and order.must_succeed:
             raise Violation(Rule.SUCCEEDS, f"a rollout's node is {turn['state']}", turn.get("reason", ""))
         if turn["state"] != "skipped":

@@ -9,35 +9,36 @@ from contextlib import suppress
 from tests.testbed.checks import TIMEOUT, check
 from tests.testbed.processes import die_with_parent, kill
 
-from .services import Reply, Services
+from .session import Reply, Session
 
 QUESTION = b"[y/N]"
 
 
 class Command:
-    def __init__(self, services: Services, words: list[str], has_terminal: bool) -> None:
-        self._services, self._output = services, b""
+    def __init__(self, session: Session, words: list[str], has_terminal: bool) -> None:
+        self._session, self._output = session, b""
+        cluster = session.cluster
         self._request = f"bessemer {' '.join(words)}"
         self._own, other = os.openpty() if has_terminal else os.pipe()
-        services.callback(os.close, self._own)
+        cluster.callback(os.close, self._own)
         self._process = subprocess.Popen(
-            [services.programs / "bessemer", *words],
-            cwd=services.dir,
-            env=services.env | services.client_env,
+            [cluster.programs / "bessemer", *words],
+            cwd=cluster.dir,
+            env=cluster.env | cluster.client_env,
             stdin=other if has_terminal else subprocess.DEVNULL,
             stdout=other,
             stderr=other,
             preexec_fn=die_with_parent,
         )
         os.close(other)
-        services.callback(kill, self._process)
+        cluster.callback(kill, self._process)
 
     def await_question(self) -> bool:
         """Returns False if the command has ended without a question."""
         while QUESTION not in self._output:
             if not self._read(TIMEOUT):
                 return False
-        self._services.trace(f"  {self._request} asks")
+        self._session.trace(f"  {self._request} asks")
         return True
 
     def answer(self, text: str) -> None:
@@ -55,7 +56,7 @@ class Command:
         check(self.has_ended(TIMEOUT), f"{self._request} does not end: {self._output!r}")
         status, text = self._process.wait(), " ".join(self._output.decode().split())
         check(status in (0, 1, 2) and "Usage:" not in text, f"{self._request} exited with {status}: {text}")
-        self._services.trace(f"  {self._request} -> {status}: {text[:200]} ... {text[200:][-400:]}")
+        self._session.trace(f"  {self._request} -> {status}: {text[:200]} ... {text[200:][-400:]}")
         return Reply(status == 0, text)
 
     def _read(self, seconds: float) -> bool:

@@ -10,11 +10,12 @@ from tests.testbed.checks import TIMEOUT, check
 
 from . import enrollment, oracle, outcomes
 from .address import Address
+from .equipment import Equipment
 from .machine import Machine, Running
 from .oracle import Deployment, Node, Order, Rule, Violation
 from .origin import Origin
 from .records import Preview, Prompt, Records
-from .services import Reply, Services, Status
+from .session import Reply, Session, Status
 from .steps import Step
 from .switch import Switch
 
@@ -33,13 +34,13 @@ Tally = Counter[tuple[str, str]]
 
 
 class World:
-    def __init__(self, services: Services, actions: Collection[str], tally: Tally) -> None:
-        self.services, self.actions, self.tally = services, actions, tally
-        self.equipment = services.equipment
-        self.origin = Origin(services)
-        self.machines = {name: Machine(services, name) for name in NAMES}
-        self.addresses = {name: Address(services, self.machines[name]) for name in NAMES}
-        self.switch = Switch(services, self.machines)
+    def __init__(self, session: Session, equipment: Equipment, actions: Collection[str], tally: Tally) -> None:
+        self.session, self.equipment, self.actions, self.tally = session, equipment, actions, tally
+        self.cluster = cluster = session.cluster
+        self.origin = Origin(cluster)
+        self.machines = {name: Machine(cluster, name, equipment) for name in NAMES}
+        self.addresses = {name: Address(cluster, self.machines[name]) for name in NAMES}
+        self.switch = Switch(cluster, self.machines)
         self.records = Records()
         self.backup: Records | None = None
         self.preview: Preview | None = None
@@ -51,7 +52,7 @@ class World:
         self.position = 0
         # The position of the first step after `equip`.
         self.first_position = 1
-        services.write("password", "rescue password\n")
+        cluster.write("password", "rescue password\n")
         for name in NAMES:
             self._enroll(name)
 
@@ -61,9 +62,9 @@ class World:
         address = next(each for each in self.addresses.values() if each.system is machine)
         # Only its address identifies a sled as a duplicate, because it has no GUID.
         if self.equipment.bmc != "sled":
-            address = Address(self.services, machine)
+            address = Address(self.cluster, machine)
         options = enrollment.options(address, self.origin, f"52:54:00:00:f{name}:00")
-        return self.services.command("node", "create", f"--name=spare-{name}", *options).is_accepted
+        return self.session.command("node", "create", f"--name=spare-{name}", *options).is_accepted
 
     def node(self, step: Step) -> Node:
         return self.records.nodes[step["node"] or NAMES[0]]
@@ -85,7 +86,7 @@ class World:
         return any(disk.is_filled() for disk in self.machine(node).disks.values())
 
     def judge(self, rule: Rule = Rule.ORDERED) -> None:
-        self.services.check_servers()
+        self.cluster.check_servers()
         for machine in self.machines.values():
             with machine.lock:
                 exposures, machine.exposures = machine.exposures, []
@@ -148,31 +149,31 @@ class World:
 
     def status(self, node: Node) -> Status:
         """Returns the node's status, in which a move outside a plan also counts as busy."""
-        status = self.services.status(node.name)
+        status = self.session.status(node.name)
         if status.is_busy or not node.vlans or self.machines[node.name].is_port_forgotten:
             return status
-        move = self.services.move(node.name)
+        move = self.session.move(node.name)
         is_moving = bool(move.target and not move.error)
         return replace(status, is_busy=is_moving, is_moving=is_moving)
 
     def wait_for_moves(self, node: Node) -> None:
         # Work from a backup stays pending until the hold is released.
         if node.vlans and not (node.is_held and node.has_held_work):
-            self.services.wait_until(lambda: not self.status(node).is_busy, f"node {node.name} to rest")
+            self.cluster.wait_until(lambda: not self.status(node).is_busy, f"node {node.name} to rest")
 
     def check_port(self, node: Node) -> None:
         """Waits until the port of a node at rest is where it belongs."""
         machine = self.machines[node.name]
         if not machine.port or node.is_held or not self.is_reachable(node):
             return
-        node.may_be_stranded = node.may_be_stranded and bool(self.services.move(node.name).error)
+        node.may_be_stranded = node.may_be_stranded and bool(self.session.move(node.name).error)
         if node.may_be_stranded:
             return
-        state, deadline = self.services.status(node.name).state, time.monotonic() + MOVE_SECONDS
+        state, deadline = self.session.status(node.name).state, time.monotonic() + MOVE_SECONDS
         while (vlans := oracle.resting_vlans(machine, node, state)) and machine.port.vlans != vlans:
             self.judge()
             if time.monotonic() > deadline:
-                detail = f"{node.name} is on {machine.port}, not {sorted(vlans)}; {self.services.move(node.name)}"
+                detail = f"{node.name} is on {machine.port}, not {sorted(vlans)}; {self.session.move(node.name)}"
                 raise Violation(Rule.CONNECTED, f"wrong VLAN in `{state}`", detail)
             time.sleep(POLL_SECONDS)
         self.judge()
@@ -185,7 +186,7 @@ class World:
         status = self._wait(orders[-1]) if orders else None
         self.judge()
         if status:
-            self.services.trace(f"  node {node.name} is {status.state}. {status.error}")
+            self.session.trace(f"  node {node.name} is {status.state}. {status.error}")
             for disk in self.machine(node).disks.values():
                 disk.compact()
             self.machine(node).proceed()
@@ -194,7 +195,7 @@ class World:
                 self.orders.remove(order)
                 has_succeeded = outcomes.conclude(order, status, self.machine(node), self.origin, self.numbers)
                 self.tally[order.verb, "succeeded" if has_succeeded else "failed"] += 1
-            outcomes.check_operations(self.services, orders)
+            outcomes.check_operations(self.session, orders)
             self.check_port(node)
 
     def _wait(self, order: Order) -> Status | None:
@@ -210,8 +211,8 @@ class World:
             patience = ERASURE_SECONDS if self.is_erasing(order.node) else PATIENCE_SECONDS
             if elapsed > patience and not order.must_succeed and not is_aborted and not status.is_moving:
                 is_aborted = True
-                self.services.command("node", "abort", order.node.name)
-            self.services.check_servers()
+                self.session.command("node", "abort", order.node.name)
+            self.cluster.check_servers()
             time.sleep(POLL_SECONDS)
         return status
 
@@ -221,10 +222,10 @@ class World:
         if self.equipment.spare and self.equipment.bmc != "sled":
             check(self.create_spare(name), f"the duplicate of {name} was refused")
         options = enrollment.options(self.addresses[name], self.origin, machine.board.mac)
-        self.services.cli("node", "create", f"--name={name}", *options, enrollment.protection(node.protected_disk))
-        self.services.cli("node", "manage", name, "--wait")
+        self.cluster.cli("node", "create", f"--name={name}", *options, enrollment.protection(node.protected_disk))
+        self.cluster.cli("node", "manage", name, "--wait")
         if self.equipment.has_python_agent:
             # ironic-python-agent reports its disks only in an inspection.
-            self.services.cli("node", "inspect", name, "--wait")
+            self.cluster.cli("node", "inspect", name, "--wait")
             self.begin(Order("inspect", node, must_succeed=True))
             self.settle(node)

@@ -2,18 +2,17 @@
 
 import base64
 import json
-import select
 import time
 import uuid
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from typing import Any
 
 from tests.testbed.checks import TIMEOUT, Failure, check
 from tests.testbed.redfish import SYSTEM, Json
-from tests.testbed.web import HEADERS
 
-from .fleet import Fleet
+from .images import Images
 from .server import Server
+from .workload import Workload
 
 LOGIN = {"username": "admin", "password": "password"}
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.15, 1.0
@@ -29,25 +28,18 @@ class Client:
 
     has_fast_track = True
 
-    def __init__(self, owner: ExitStack, fleet: Fleet, server: Server) -> None:
-        self.fleet, self.server = fleet, server
+    def __init__(self, owner: ExitStack, workload: Workload, images: Images, server: Server) -> None:
+        self.cluster, self.images, self.server = workload.cluster, images, server
         self.path = f"/v1/nodes/{server.name}"
         self.hints: Json = {}
         # If false, an order returns as soon as it is accepted.
         self.waits = True
-        self._connection = owner.enter_context(closing(fleet.connect()))
+        self._send = owner.enter_context(workload.connect())
 
     def request(self, method: str, path: str, body: object = None) -> Any:
-        connection = self._connection
-        with self.fleet.rest_request():
-            # An idle connection is readable once the member has closed it.
-            if connection.sock and select.select([connection.sock], [], [], 0)[0]:
-                connection.close()
-            connection.request(method, path, None if body is None else json.dumps(body), HEADERS)
-            response = connection.getresponse()
-            text = response.read().decode()
-        if response.status >= 300:
-            raise (Refused if response.status < 500 else Failure)(f"{method} {path}: {response.status}: {text}")
+        status, text = self._send(method, path, body)
+        if status >= 300:
+            raise (Refused if status < 500 else Failure)(f"{method} {path}: {status}: {text}")
         return json.loads(text or "null")
 
     def patch(self, fields: Json) -> None:
@@ -65,7 +57,7 @@ class Client:
             state = states["provision_state"]
             if not (state.endswith("ing") or "wait" in state or states["target_power_state"]):
                 return states
-            self.fleet.check_servers()
+            self.cluster.check_servers()
             check(time.monotonic() < deadline, f"the node stays in `{state}`")
             pause = min(1.5 * pause, POLL_SECONDS_MAX)
 
@@ -89,7 +81,7 @@ class Client:
 
     def install(self, verb: str, image: str, **fields: Any) -> None:
         """Deploys, rebuilds or adopts."""
-        url, checksum = self.fleet.source(image)
+        url, checksum = self.images.source(image)
         info = {"image_source": url, "image_os_hash_algo": "sha256", "image_os_hash_value": checksum}
         self.patch({f"instance_info/{key}": value for key, value in (info | self._instance_info(verb)).items()})
         if verb == "deploy":
@@ -156,7 +148,7 @@ class Cli(Client):
     def order(self, verb: str, **fields: Any) -> None:
         options = [f"--clean-step={step['step']}" for step in fields.pop("clean_steps", [])]
         if password := fields.pop("rescue_password", None):
-            fields["password_file"] = self.fleet.write(f"{self.server.name}/password", password)
+            fields["password_file"] = self.cluster.write(f"{self.server.name}/password", password)
         for key, value in fields.items():
             options.append(f"--{key.replace('_', '-')}={value if isinstance(value, str) else json.dumps(value)}")
         # `--wait` would report the state that an abort asks for as a failure.
@@ -166,14 +158,14 @@ class Cli(Client):
             self.settle()
 
     def install(self, verb: str, image: str, **fields: Any) -> None:
-        url, checksum = self.fleet.source(image)
+        url, checksum = self.images.source(image)
         self.order(verb, image=url, checksum=checksum, **fields)
 
     def accept_machine(self) -> None:
         self._run("node", "accept-machine", self.server.name, f"--port={self.server.mac}")
 
     def _run(self, *words: str) -> None:
-        result = self.fleet.run("bessemer", *words, env=self.fleet.client_env)
+        result = self.cluster.run("bessemer", *words, env=self.cluster.client_env)
         check(result.returncode in (0, 1, 2) and "Usage:" not in result.stderr, result.stderr)
         if result.returncode:
             # Progress lines precede the error.
@@ -189,7 +181,7 @@ class Apply(Cli):
 
     def install(self, verb: str, image: str, **fields: Any) -> None:
         check(self.waits and not fields, "`apply` always waits, and has no options")
-        name, (url, checksum) = self.server.name, self.fleet.source(image)
+        name, (url, checksum) = self.server.name, self.images.source(image)
         spec = {
             "online": True,
             "bootMode": "legacy",
@@ -204,7 +196,7 @@ class Apply(Cli):
             {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": login},
             {"apiVersion": "metal3.io/v1alpha1", "kind": "BareMetalHost", "metadata": {"name": name}, "spec": spec},
         ]
-        self._run("apply", "-f", self.fleet.write(f"{name}/host.yaml", "\n---\n".join(map(json.dumps, documents))))
+        self._run("apply", "-f", self.cluster.write(f"{name}/host.yaml", "\n---\n".join(map(json.dumps, documents))))
 
 
 CLIENTS: dict[str, type[Client]] = {"cli": Cli, "apply": Apply, "metal3": Metal3, "nova": Nova}

@@ -4,7 +4,7 @@ import os
 import struct
 from pathlib import Path
 
-from model.disks import IMAGE_BYTES, MIB, SECTOR, Disk, image
+from ..model.disks import IMAGE_BYTES, MIB, SECTOR, Disk, image
 
 BUILDS = {"old": 1, "new": 2}
 ZEROS = bytes(IMAGE_BYTES)

@@ -10,15 +10,15 @@ from email.message import Message
 from itertools import count
 from string import ascii_lowercase
 
-from model.disks import Disk
-from model.machine import PYTHON_AGENT_ISO, AgentProcess
-from model.python_agent import PythonAgent
 from tests.testbed import web
 from tests.testbed.checks import check
 from tests.testbed.cluster import Cluster
 from tests.testbed.processes import Command
 from tests.testbed.redfish import ROOT, Bmc, Json, Reply, System, link
 
+from ..model.disks import Disk
+from ..model.machine import PYTHON_AGENT_ISO, AgentProcess
+from ..model.python_agent import PythonAgent
 from .rounds import Points
 from .storage import STORAGE, TASKS, Storage
 

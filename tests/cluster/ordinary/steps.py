@@ -12,22 +12,24 @@ import threading
 from contextlib import ExitStack, suppress
 from typing import Any
 
-from model.disks import GIB
-from model.machine import PYTHON_AGENT_ISO
 from tests.testbed.checks import TIMEOUT, Failure, check, check_contains
 from tests.testbed.redfish import Json
 
+from ..model.disks import GIB
+from ..model.machine import PYTHON_AGENT_ISO
 from .clients import CLIENTS, Client, Refused
-from .fleet import Fleet
+from .images import Images
 from .jobs import Job
+from .rounds import Points
 from .server import Server
 from .storage import VENDORS
+from .workload import Workload
 
 
-def run(fleet: Fleet, job: Job, client: str) -> None:
-    with fleet.job(f"{job.name}-{client}") as points, ExitStack() as owner:
-        server = Server(owner, fleet, next(fleet.numbers), points)
-        interpreter = Checks(CLIENTS[client](owner, fleet, server))
+def run(workload: Workload, images: Images, job: Job, client: str, points: Points) -> None:
+    with ExitStack() as owner:
+        server = Server(owner, workload.cluster, next(workload.numbers), points)
+        interpreter = Checks(CLIENTS[client](owner, workload, images, server))
         steps = f"{job.machine}; {job.steps}; holds {job.result}".split("; ")
         for index, step in enumerate(steps):
             try:
@@ -44,7 +46,7 @@ def run(fleet: Fleet, job: Job, client: str) -> None:
 
 class Steps:
     def __init__(self, client: Client) -> None:
-        self.client, self.fleet = client, client.fleet
+        self.client, self.cluster = client, client.cluster
         self.server, self.storage = client.server, client.server.storage
         self.points = client.server.points
         self.is_rescued = False
@@ -190,7 +192,7 @@ class Orders(Hardware):
         self.client.patch({"properties/skip_block_devices": [{key: value} for value in values]})
 
     def use_python_agent(self) -> None:
-        iso = f"{self.fleet.origin}/{PYTHON_AGENT_ISO}"
+        iso = f"{self.client.images.url}/{PYTHON_AGENT_ISO}"
         self.client.patch({"driver_info/deploy_iso": iso, "driver_info/fast_track": False})
 
     def update_port(self) -> None:
@@ -249,9 +251,9 @@ class Orders(Hardware):
     def adopt_again(self) -> None:
         """Keeps a system whose disk is back, with its image and config drive."""
         name = self.server.name
-        intact = self.fleet.json("node", "show", name)["status"]["system"]
-        self.fleet.json("node", "adopt", name, "--wait")
-        spec = self.fleet.json("node", "show", name)["status"]["deployment"]["spec"]
+        intact = self.cluster.json("node", "show", name)["status"]["system"]
+        self.cluster.json("node", "adopt", name, "--wait")
+        spec = self.cluster.json("node", "show", name)["status"]["deployment"]["spec"]
         check("old" in spec["image"]["source"] and spec.get("config_drive"), f"{spec} does not describe {intact}")
 
     def abort(self) -> None:
@@ -323,7 +325,7 @@ class Checks(Orders):
         except Refused as refusal:
             self.client.settle()
             # The REST API has an error's message, but not its reason.
-            latest = self.fleet.json("operation", "list", f"--node={self.server.name}")[0]
+            latest = self.cluster.json("operation", "list", f"--node={self.server.name}")[0]
             error = f"{latest.get('reason', '')} {refusal}"
             check(re.search(reason, error), f"the order has failed for another reason: {error}")
         else:
@@ -332,7 +334,7 @@ class Checks(Orders):
     def reported(self, name: str) -> None:
         """The erase report and a warning name the disk that has left this bay unerased."""
         serial = self.storage.removed[name].serial
-        media = self.fleet.json("node", "erase-report", self.server.name)["media"]
+        media = self.cluster.json("node", "erase-report", self.server.name)["media"]
         outcomes = [medium["outcome"] for medium in media if medium.get("serial") == serial]
         check(outcomes == ["skipped"], f"the erase report has {outcomes} for {serial}")
         check_contains(str(self._status().get("warnings")), serial, "the list of warnings")
@@ -348,12 +350,12 @@ class Checks(Orders):
 
     def previews(self, verb: str, *expected: str) -> None:
         """A dry run shows these fates, in the kernel's order."""
-        (result,) = self.fleet.json("node", verb, self.server.name, "--dry-run")
+        (result,) = self.cluster.json("node", verb, self.server.name, "--dry-run")
         fates = [disk["fate"] for disk in result["preview"]["disks"]]
         check(fates == list(expected), f"the preview has {fates}")
 
     def _status(self) -> Json:
-        return dict(self.fleet.json("node", "show", self.server.name)["status"])
+        return dict(self.cluster.json("node", "show", self.server.name)["status"])
 
 
 def _bytes(gib: str) -> int:

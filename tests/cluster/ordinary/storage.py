@@ -8,9 +8,9 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 
-from model.disks import GIB, MIB
 from tests.testbed.redfish import ROOT, SYSTEM, Json, Reply, collection, link
 
+from ..model.disks import GIB, MIB
 from .media import Medium
 
 STORAGE = f"{SYSTEM}/Storage"

@@ -1,28 +1,28 @@
-"""Runs the jobs of a GPU cloud, concurrently on one cluster."""
+"""Runs the jobs of a GPU cloud."""
 
-from concurrent.futures import ThreadPoolExecutor
-from functools import cache
+from functools import partial
 
 import pytest
 
+from tests.testbed import tools
+
 from .gpu_cloud.jobs import JOBS
-from .gpu_cloud.scene import Cloud
+from .gpu_cloud.scene import run_job
+from .shared_site.facility import Facility
+
+CASES = {job.__name__.replace("_", "-"): job for job in JOBS}
 
 
 @pytest.fixture(scope="module")
-def start(request, launch, concurrency, has_whole_files):
-    """Returns a function that starts a job unless it has started, and returns its future."""
-    with launch(Cloud) as cloud:
-        pool = ThreadPoolExecutor(concurrency)
-        cloud.callback(pool.shutdown, cancel_futures=True)
-        submit = cache(lambda job: pool.submit(cloud.run_job, job))
-        if has_whole_files:
-            for item in request.session.items:
-                if item.module is request.module:
-                    submit(item.callspec.params["job"])
-        yield submit
+def futures(workload, selected):
+    tools.packages("isoinfo:genisoimage")
+    if workload.seed is not None:
+        # One command boots up to four servers, and each boot may wait for its own round of disturbances.
+        workload.cluster.cli_seconds *= 4
+    facility = Facility(workload)
+    return {name: workload.submit(name, partial(run_job, CASES[name], facility)) for name in selected}
 
 
-@pytest.mark.parametrize("job", JOBS, ids=lambda job: job.__name__.replace("_", "-"))
-def test_job(start, job):
-    start(job).result()
+@pytest.mark.parametrize("job", CASES)
+def test_job(futures, job):
+    futures[job].result()

@@ -1,36 +1,36 @@
-"""Runs the jobs of a shared site, concurrently on one cluster."""
+"""Runs the jobs of a shared site."""
 
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import wait
+from functools import partial
 
 import pytest
 
+from .sample import SAMPLES
+from .shared_site.facility import Facility
 from .shared_site.jobs import JOBS
-from .shared_site.site import Site
+
+CASES = {job.name: job for job in sorted(JOBS, key=lambda job: job.automatic_lessee)}
+assert SAMPLES["test_shared_site"] <= CASES.keys()
 
 
 @pytest.fixture(scope="module")
-def start(request, launch, concurrency, has_whole_files):
+def start(workload, selected):
     """Returns a function that starts a job unless it has started, and returns its future."""
-    items = request.session.items if has_whole_files else []
-    selected = [item.callspec.params["job"] for item in items if item.module is request.module]
-    futures = {}
-    with launch(Site) as site:
-        pool = ThreadPoolExecutor(concurrency)
-        site.callback(pool.shutdown, cancel_futures=True)
+    facility, futures = Facility(workload), {}
 
-        def submit(job):
-            if job not in futures:
-                # The setting applies to the whole site, so only jobs that agree on it run together.
-                wait(futures.values())
-                site.set_automatic_lessee(job.automatic_lessee)
-                for each in selected or [job]:
-                    if each.automatic_lessee == job.automatic_lessee:
-                        futures[each] = pool.submit(each.run, site)
-            return futures[job]
+    def submit(job):
+        if job not in futures:
+            # The setting applies to the whole site, so only jobs that agree on it run together.
+            wait(futures.values())
+            facility.set_automatic_lessee(CASES[job].automatic_lessee)
+            for name in selected:
+                if CASES[name].automatic_lessee == CASES[job].automatic_lessee:
+                    futures[name] = workload.submit(name, partial(CASES[name].run, facility))
+        return futures[job]
 
-        yield submit
+    return submit
 
 
-@pytest.mark.parametrize("job", sorted(JOBS, key=lambda job: job.automatic_lessee), ids=lambda job: job.name)
+@pytest.mark.parametrize("job", CASES)
 def test_job(start, job):
     start(job).result()

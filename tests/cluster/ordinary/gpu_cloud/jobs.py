@@ -24,7 +24,7 @@ def bios_runbook(r: Rack, setting: str, *servers: GpuServer) -> str:
     """Creates a runbook that turns a setting on, and returns the option that names it."""
     name = f"CUSTOM_{setting}_{r.staff}".upper()
     steps = [{"step": "bios.apply_configuration", "args": {"settings": [{"name": setting, "value": "On"}]}}]
-    r.site.cli("runbook", "create", name, f"--steps={json.dumps(steps)}")
+    r.cluster.cli("runbook", "create", name, f"--steps={json.dumps(steps)}")
     r.staff.cli("node set", *servers, f"--trait={name}")
     return f"--runbook={name}"
 
@@ -94,7 +94,7 @@ def critical_bmc_keeps_a_returned_server_off_offer(r: Rack) -> None:
     # One is read on request, and the other by its next cleaning.
     host.host_fault = tray.faulty_gpu = ""
     r.staff.cli("node health", host)
-    r.site.wait_until(lambda: not r.status(host).get("alerts"), "the alert to end")
+    r.cluster.wait_until(lambda: not r.status(host).get("alerts"), "the alert to end")
     r.counts(free=1, unfit=1)
     r.staff.order("manage", tray)
     r.staff.order("provide", tray)
@@ -176,7 +176,7 @@ def inspection_rule_counts_gpus(r: Rack) -> None:
     conditions = [{"field": "node.extra.rack", "op": "eq", "value": r.resource_class}, gpus | {"op": "lt", "value": 8}]
     actions = [{"op": "fail", "value": "not as ordered"}]
     rule = f"--conditions={json.dumps(conditions)}", f"--actions={json.dumps(actions)}"
-    r.site.cli("inspection-rule", "create", r.resource_class, *rule)
+    r.cluster.cli("inspection-rule", "create", r.resource_class, *rule)
     r.staff.order("manage", complete, short)
     r.staff.order("inspect", complete)
     with refused("not as ordered"):
@@ -240,12 +240,12 @@ def lessee_releases_its_turn_in_a_rollout(r: Rack) -> None:
         return dict(r.status(server, red).get("rollout") or {})
 
     def is_updated(server: GpuServer) -> None:
-        r.site.wait_until(lambda: not turn(server), f"the turn of {server} to end")
+        r.cluster.wait_until(lambda: not turn(server), f"the turn of {server} to end")
         check(server.bios["Sriov"] == "On", f"{server} lacks the setting")
         server.runs(red.system)
 
     r.staff.cli("rollout apply", first, f"--name={group}", *rollout)
-    r.site.wait_until(lambda: turn(first).get("state") == "waiting", "red to see its turn")
+    r.cluster.wait_until(lambda: turn(first).get("state") == "waiting", "red to see its turn")
     with refused(f"no node `{first}`"):
         r.blue.cli("rollout release", group, first)
     # The other server's wait ends by itself. Meanwhile the first must stay untouched.

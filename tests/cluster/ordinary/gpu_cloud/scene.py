@@ -1,4 +1,4 @@
-"""The cluster that all jobs share, and the servers and projects that a job has to itself."""
+"""The servers and projects that a job has to itself."""
 
 import json
 import re
@@ -10,28 +10,21 @@ from tests.testbed.checks import check
 from tests.testbed.redfish import SYSTEM, Json
 
 from ..clients import LOGIN
-from ..fleet import RamdiskCluster
+from ..rounds import Points
+from ..shared_site.facility import Facility
 from ..shared_site.scene import Scene
-from ..shared_site.site import Site
 from ..shared_site.user import User, refused
 from .server import GpuServer
 
 
-class Cloud(Site, RamdiskCluster):
-    def launch(self) -> None:
-        # One command boots up to four servers, and each boot may wait for its own round of disturbances.
-        if self.seed is not None:
-            self.cli_seconds *= 4
-        super().launch()
-
-    def run_job(self, job: Callable[["Rack"], None]) -> None:
-        with self.job(job.__name__) as points, Rack(self, points) as rack:
-            try:
-                job(rack)
-            finally:
-                for server in rack.servers:
-                    if server.boot_error:
-                        raise server.boot_error
+def run_job(job: Callable[["Rack"], None], facility: Facility, points: Points) -> None:
+    with Rack(facility, points) as rack:
+        try:
+            job(rack)
+        finally:
+            for server in rack.servers:
+                if server.boot_error:
+                    raise server.boot_error
 
 
 class Rack(Scene):
@@ -41,14 +34,14 @@ class Rack(Scene):
 
     def deliver(self, count: int) -> tuple[GpuServer, ...]:
         """Returns servers that are not enrolled."""
-        new = tuple(GpuServer(self, self.site, next(self.site.numbers), self.points) for _ in range(count))
+        new = tuple(GpuServer(self, self.cluster, next(self.facility.numbers), self.points) for _ in range(count))
         self.servers += new
         return new
 
     def apply(self) -> str:
         """Applies the manifests of all servers, which enrolls and offers the new ones."""
         manifests = "\n---\n".join(json.dumps(self._manifest(server)) for server in self.servers)
-        return self.staff.cli("apply", "-f", self.site.write(f"{self.resource_class}.yaml", manifests))
+        return self.staff.cli("apply", "-f", self.cluster.write(f"{self.resource_class}.yaml", manifests))
 
     def offer(self, count: int) -> tuple[GpuServer, ...]:
         new = self.deliver(count)
@@ -93,12 +86,13 @@ class Rack(Scene):
         (row,) = (row for row in rows if row["values"] == [self.resource_class] * 2)
         listed = Counter({kind: row.get(kind, 0) for kind in ("free", "leased", "unfit", "other")})
         check(listed == Counter(expected), f"the list counts {row}, not {expected}")
-        self.site.wait_until(lambda: self._has_metric(Counter(expected)), "the member to apply the last change")
+        self.cluster.wait_until(lambda: self._has_metric(Counter(expected)), "the member to apply the last change")
 
     def _has_metric(self, expected: Counter[str]) -> bool:
-        site, found = self.site, Counter[str]()
-        with site.rest_request():
-            text = web.request("GET", site.url(f"{site.members[0]}/metrics") + "/metrics", tls=site.trust()).body
+        cluster, found = self.cluster, Counter[str]()
+        url = cluster.url(f"{cluster.members[0]}/metrics") + "/metrics"
+        with self.facility.workload.rest_request():
+            text = web.request("GET", url, tls=cluster.trust()).body
         for series, value in re.findall(r"(?m)^bessemer_api_nodes_by_availability\{(.*)\} (\d+)$", text.decode()):
             labels = dict(re.findall(r'(\w+)="(.*?)"', series))
             if labels["resource_class"] == labels["rack"] == self.resource_class:

@@ -9,15 +9,15 @@ from contextlib import ExitStack
 from email.message import Message
 from pathlib import Path
 
-from model.disks import GIB, MIB, PARTITION_TABLE, SECTOR
 from tests.testbed.checks import check
 from tests.testbed.cluster import Cluster
 from tests.testbed.processes import Command, run
 from tests.testbed.redfish import SYSTEM, SYSTEMS, Json, Reply, collection, link
 
+from ...model.disks import GIB, MIB, PARTITION_TABLE, SECTOR
 from ..rounds import Points
 from ..server import Server, StorageBmc
-from ..shared_site.site import System
+from ..shared_site.facility import System
 
 BIOS, LOGS, BASEBOARD = f"{SYSTEM}/Bios", f"{SYSTEM}/LogServices", f"{SYSTEMS}/HGX_Baseboard_0"
 MEMORY_GIB = 2048

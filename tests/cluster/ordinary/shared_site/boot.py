@@ -5,9 +5,10 @@ from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from model.server import serve
 from tests.testbed.cluster import Cluster
 from tests.testbed.web import Response
+
+from ...model.server import serve
 
 # It has the agent's arguments, by which a power-off finds and kills it. It starts no child that would survive that.
 SCRIPT = """#!/bin/bash

@@ -3,11 +3,11 @@
 import threading
 import uuid
 
-from model.disks import MIB, Disk
-from model.ports import IDLE_VLAN, PROVISIONING_VLAN, Port
 from tests.testbed.checks import check
 
-from .site import Site, System
+from ...model.disks import MIB, Disk
+from ...model.ports import IDLE_VLAN, PROVISIONING_VLAN, Port
+from .facility import Facility, System
 
 DISK_BYTES = 128 * MIB
 # An unused machine is on one of these, depending on whether fast track keeps its agent running.
@@ -17,24 +17,24 @@ SITE_NETWORKS = {IDLE_VLAN, PROVISIONING_VLAN, "provisioning"}
 class Machine:
     """It starts with a blank disk, and is cabled to the switch port of its name."""
 
-    def __init__(self, site: Site) -> None:
-        self._site = site
-        self.name, self.id = f"node-{next(site.numbers)}", str(uuid.uuid4())
+    def __init__(self, facility: Facility) -> None:
+        self._facility = facility
+        self.name, self.id = f"node-{next(facility.numbers)}", str(uuid.uuid4())
         self.path = f"/v1/nodes/{self.name}"
-        self.dir = site.machine(self.id)
+        self.dir = facility.cluster.machine(self.id)
         self.dir.mkdir(parents=True)
         self.disk = Disk(self.dir, "disk", DISK_BYTES)
         self.disk.clear()
         self.install_card()
         self.lock, self.port = threading.Lock(), Port()
         self.visited_vlans: set[int] = set()
-        site.cables[self.name] = self
+        facility.cables[self.name] = self
 
     def __str__(self) -> str:
         return self.name
 
     def install_card(self) -> None:
-        self.mac = "52:54:00:" + next(self._site.numbers).to_bytes(3).hex(":")
+        self.mac = "52:54:00:" + next(self._facility.numbers).to_bytes(3).hex(":")
 
     def connect(self, port: Port) -> None:
         """Called by the switch."""
@@ -48,7 +48,7 @@ class Machine:
         return self.read("console.log").count("booted from disk")
 
     def networks(self) -> set[object]:
-        return {*self._site.neutron.networks_on(self.name), *self.port.vlans} - {IDLE_VLAN}
+        return {*self._facility.neutron.networks_on(self.name), *self.port.vlans} - {IDLE_VLAN}
 
     def runs(self, system: System, *networks: object, has_drive: bool = True) -> None:
         """Checks that it has booted this system, and is on exactly these VLANs or Neutron networks."""
@@ -61,7 +61,7 @@ class Machine:
         check(self.networks() == set(networks), f"{self} is on {self.networks()}, not on {networks}")
 
     def moves_to(self, *networks: object) -> None:
-        self._site.wait_until(lambda: self.networks() == set(networks), f"{self} to move to {networks}")
+        self._facility.cluster.wait_until(lambda: self.networks() == set(networks), f"{self} to move to {networks}")
 
     def is_clean(self) -> None:
         check(not (self.disk.is_bootable() or self.disk.config_drive()), f"{self} still has a system")

@@ -6,9 +6,10 @@ import uuid
 from contextlib import ExitStack
 from urllib.parse import parse_qsl, urlsplit
 
-from model.server import serve
 from tests.testbed.redfish import Json
 from tests.testbed.web import Response
+
+from ...model.server import serve
 
 UNBOUND_MAC = "fa:16:3e:00:00:01"
 

@@ -5,25 +5,25 @@ from contextlib import ExitStack
 from functools import cached_property
 from typing import NamedTuple
 
-from model.switch import SWITCH_ID
-
+from ...model.switch import SWITCH_ID
 from ..rounds import Points
+from .facility import Facility
 from .machine import DISK_BYTES, Machine
-from .site import Site
 from .user import User
 
 
 class Scene(ExitStack):
     """`staff` is an operator without a project. `lab` and `institute` own nodes, and `red` and `blue` lease them."""
 
-    def __init__(self, site: Site, points: Points) -> None:
+    def __init__(self, facility: Facility, points: Points) -> None:
         super().__init__()
-        self.site, self.points, self._number = site, points, next(site.numbers)
+        self.facility, self.points, self._number = facility, points, next(facility.numbers)
+        self.cluster = facility.cluster
         self.resource_class = f"class-{self._number}"
-        self.staff = User(self, site, points, f"staff{self._number}", "operator", is_project=False)
+        self.staff = User(self, facility, points, f"staff{self._number}", "operator", is_project=False)
 
     def member(self, project: str, role: str = "operator") -> User:
-        return User(self, self.site, self.points, f"{project}{self._number}", role)
+        return User(self, self.facility, self.points, f"{project}{self._number}", role)
 
     @cached_property
     def lab(self) -> User:
@@ -43,8 +43,8 @@ class Scene(ExitStack):
 
     def machine(self) -> Machine:
         """Returns a machine that is not enrolled."""
-        machine = Machine(self.site)
-        self.site.points[machine.id] = self.points
+        machine = Machine(self.facility)
+        self.facility.points[machine.id] = self.points
         return machine
 
     def node(
@@ -84,9 +84,9 @@ class Job(NamedTuple):
     # The value of this site setting while the job runs.
     automatic_lessee: bool
 
-    def run(self, site: Site) -> None:
+    def run(self, facility: Facility, points: Points) -> None:
         try:
-            with site.job(self.name) as points, Scene(site, points) as scene:
+            with Scene(facility, points) as scene:
                 self.steps(scene)
         except Exception as error:
             error.add_note(f"source of the job: {self.source}")

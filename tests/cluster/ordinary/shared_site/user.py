@@ -2,21 +2,19 @@
 
 import json
 import re
-import select
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from functools import cached_property
 from typing import Any
 
 from tests.testbed.checks import TIMEOUT, Failure, check, check_contains
 from tests.testbed.redfish import Json
-from tests.testbed.web import HEADERS
 
 from ..clients import POLL_SECONDS_MAX, POLL_SECONDS_MIN, Refused
 from ..rounds import Points
+from .facility import Facility, System
 from .machine import Machine
-from .site import Site, System
 
 NODE_PAGES = ["states", "vifs", "vmedia", "allocation", "history", "validate", "volume/targets?detail=true"]
 LISTS = ["/v1/nodes/detail", "/v1/ports/detail", "/v1/allocations", "/v1/volume/targets?detail=true"]
@@ -39,14 +37,15 @@ class User:
     """
 
     def __init__(
-        self, owner: ExitStack, site: Site, points: Points, name: str, role: str, *, is_project: bool = True
+        self, owner: ExitStack, facility: Facility, points: Points, name: str, role: str, *, is_project: bool = True
     ) -> None:
-        self.site, self.name, self._points = site, name, points
+        self.facility, self.cluster, self.name, self._points = facility, facility.cluster, name, points
         self.marks = [f"{name}-"]
-        self.vlan, self.network = next(site.vlans), f"{name}-net"
+        self.vlan, self.network = next(facility.vlans), f"{name}-net"
         scope = [f"--project={name}"] if is_project else []
-        self._token = site.json("token", "issue", f"user-{next(site.numbers)}", f"--role={role}", *scope)["token"]
-        self._connection = owner.enter_context(closing(site.connect(site.trust())))
+        login = f"user-{next(facility.numbers)}"
+        self._token = self.cluster.json("token", "issue", login, f"--role={role}", *scope)["token"]
+        self._send = owner.enter_context(facility.workload.connect(self._token))
 
     def __str__(self) -> str:
         return self.name
@@ -61,8 +60,8 @@ class User:
 
     def create_vif(self, network: str = "") -> str:
         """Creates a Neutron port, by default on the project's own network."""
-        network_id = self.site.neutron.network(network or self.network, self.name)
-        self.marks.append(self.site.neutron.create_port({"network_id": network_id, "project_id": self.name}))
+        network_id = self.facility.neutron.network(network or self.network, self.name)
+        self.marks.append(self.facility.neutron.create_port({"network_id": network_id, "project_id": self.name}))
         return self.marks[-1]
 
     # The command line.
@@ -133,7 +132,7 @@ class User:
                 raise Refused(f"{self}: {node} is in `{state}`: {states['last_error']}")
             if not (state.endswith("ing") or "wait" in state or states["target_power_state"]):
                 return
-            self.site.check_servers()
+            self.cluster.check_servers()
             check(time.monotonic() < deadline, f"{node} stays in `{state}`")
             pause = min(1.5 * pause, POLL_SECONDS_MAX)
 
@@ -184,7 +183,7 @@ class User:
                 check(not found, f"{self} reads `{mark}` in `{place}`: {before[-150:]}{found}{after[:80]}")
 
     def _publish(self, kind: str) -> System:
-        system = self.site.publish(f"{self}-{kind}")
+        system = self.facility.publish(f"{self}-{kind}")
         self.marks += system.marks
         return system
 
@@ -198,21 +197,14 @@ class User:
         self._points.after(f"{self}: {name}")
 
     def _request(self, method: str, path: str, body: object) -> Any:
-        connection, content = self._connection, None if body is None else json.dumps(body)
-        with self.site.rest_request():
-            # An idle connection is readable once the member has closed it.
-            if connection.sock and select.select([connection.sock], [], [], 0)[0]:
-                connection.close()
-            connection.request(method, path, content, HEADERS | {"X-Auth-Token": self._token})
-            response = connection.getresponse()
-            status, text = response.status, response.read().decode()
+        status, text = self._send(method, path, body)
         if status >= 300:
             raise (Refused if status < 500 else Failure)(f"{self}: {method} {path}: status {status}: {text}")
         return json.loads(text or "null")
 
     def _run(self, *words: object) -> tuple[str, str]:
-        env = {key: self.site.client_env[key] for key in ("BESSEMER_API", "BESSEMER_CA_FILE")}
-        result = self.site.run("bessemer", *words, env=env | {"BESSEMER_TOKEN": self._token})
+        env = {key: self.cluster.client_env[key] for key in ("BESSEMER_API", "BESSEMER_CA_FILE")}
+        result = self.cluster.run("bessemer", *words, env=env | {"BESSEMER_TOKEN": self._token})
         if result.returncode:
             is_refusal = result.returncode in (1, 2) and "Usage:" not in result.stderr
             # Progress lines precede the error.

@@ -7,9 +7,9 @@ import uuid
 
 from tests.testbed.checks import check, check_contains
 
+from ..facility import PUBLIC_VLAN
 from ..machine import Machine
 from ..scene import Scene, Source
-from ..site import PUBLIC_VLAN
 from ..user import User, refused
 
 source = Source("esi", "ESI")
@@ -95,7 +95,8 @@ def each_lessee_reads_why_its_deployment_failed(s: Scene) -> None:
     node = s.node(owner=s.lab)
     for lessee in s.red, s.blue:
         start_lease(s, node, lessee)
-        lessee.set_instance_info(node, {"image_source": f"{s.site.origin}/withdrawn.raw", "image_checksum": "f" * 64})
+        url = f"{s.facility.origin}/withdrawn.raw"
+        lessee.set_instance_info(node, {"image_source": url, "image_checksum": "f" * 64})
         with refused("deploy failed.*withdrawn.raw"):
             lessee.provision(node, "active")
         expire_lease(s, node)
@@ -178,7 +179,7 @@ def lessees_share_only_the_public_vlan(s: Scene) -> None:
 @source.job("Network Scenarios: Direct Connection")
 def lessee_moves_to_external_network(s: Scene) -> None:
     node = s.node(owner=s.lab, lessee=s.red, neutron=True)
-    s.site.neutron.network("external", "service")
+    s.facility.neutron.network("external", "service")
     s.red.cli("node vif detach", node, deploy_on_own_network(node, s.red))
     s.red.cli("node vif attach", node, s.red.create_vif("external"))
     node.moves_to("external")

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from tests.testbed.checks import check, check_contains
 
+from ..facility import System
 from ..machine import Machine
 from ..scene import Scene, Source
-from ..site import System
 from ..user import User, refused
 
 source = Source("metalsmith", "metalsmith")
@@ -38,7 +38,7 @@ def unprovision(user: User, node: Machine) -> None:
     for vif in notes[ATTACHED]:
         user.rest("DELETE", f"{node.path}/vifs/{vif}")
     for vif in notes[CREATED]:
-        user.site.neutron.delete_port(vif)
+        user.facility.neutron.delete_port(vif)
     user.patch(node, {f"extra/{key}": None for key in (CREATED, ATTACHED)})
     user.provision(node, "deleted")
     node.is_clean()

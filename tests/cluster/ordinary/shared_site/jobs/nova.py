@@ -5,18 +5,15 @@ until the instance is deleted: see "How do I assign a lessee?" in its Secure RBA
 """
 
 import uuid
-from importlib import import_module
 
-from model.disks import image
+from tests.peers.takeover.mock_ironic import Ironic
 from tests.testbed.checks import check
 from tests.testbed.redfish import Json
 
+from ....model.disks import image
 from ..machine import DISK_BYTES, Machine
 from ..scene import Scene, Source
 from ..user import User, refused
-
-# An import statement cannot name this directory.
-Ironic = import_module("import-takeover.mock_ironic").Ironic
 
 source = Source("nova", "Nova's Ironic driver")
 
@@ -66,7 +63,7 @@ def import_instance(s: Scene, project: User, *, is_automatic: bool) -> Machine:
         extra={},
     )
     ironic.add("ports", node_uuid=node.id, address=node.mac, pxe_enabled=True)
-    s.site.cli("import", "ironic", f"--url={ironic.url}")
+    s.cluster.cli("import", "ironic", f"--url={ironic.url}")
     s.points.after("import ironic")
     node.runs(project.system, has_drive=False)
     project.reads(node, f"{project}-server")

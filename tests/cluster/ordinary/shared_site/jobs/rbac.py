@@ -116,7 +116,7 @@ def late_end_of_job_spares_next_lessee(s: Scene) -> None:
 @source.job("Can I, a project admin, create a node?")
 def project_admin_enrolls_by_cli(s: Scene) -> None:
     node, admin = s.machine(), s.member("lab", "admin")
-    s.site.grant_hardware(admin.name, "enroll")
+    s.facility.grant_hardware(admin.name, "enroll")
     hardware = ["--driver=fake", f"--driver-info=disk_bytes={DISK_BYTES}", f"--port={node.mac}"]
     admin.cli("node create", f"--name={node}", f"--id={node.id}", *hardware)
     s.staff.lists(node, query=f"owner={admin}")
@@ -129,7 +129,7 @@ def project_admin_enrolls_by_cli(s: Scene) -> None:
 @source.job("Can I, a project admin, create a node?")
 def project_admin_enrolls_by_rest(s: Scene) -> None:
     node, admin = s.machine(), s.member("lab", "admin")
-    s.site.grant_hardware(admin.name, "enroll")
+    s.facility.grant_hardware(admin.name, "enroll")
     hardware = {"driver": "fake", "driver_info": {"disk_bytes": DISK_BYTES}}
     admin.rest("POST", "/v1/nodes", {"name": node.name, "uuid": node.id} | hardware)
     admin.rest("POST", "/v1/ports", {"node_uuid": node.id, "address": node.mac})
@@ -145,7 +145,7 @@ def project_admin_gets_only_what_is_granted(s: Scene) -> None:
     admin, own, other = s.member("lab", "admin"), s.node(owner=s.lab), s.node(owner=s.red)
     with refused("projects.hardware"):
         admin.cli("node create --driver=fake")
-    s.site.grant_hardware(admin.name, "enroll")
+    s.facility.grant_hardware(admin.name, "enroll")
     with refused("not limited to a project"):
         s.lab.cli("node create --driver=fake")
     for field, value in ("owner", s.red.name), ("automated_clean", False), ("conductor_group", "other"):
@@ -153,7 +153,7 @@ def project_admin_gets_only_what_is_granted(s: Scene) -> None:
             admin.rest("POST", "/v1/nodes", {"driver": "fake", field: value})
     with refused("port_address"):
         admin.cli("port set", own.mac, "--address=02:00:00:ff:ff:ff")
-    s.site.grant_hardware(admin.name, "port_address")
+    s.facility.grant_hardware(admin.name, "port_address")
     with refused("more than the address"):
         admin.set_vlan(own, s.red.vlan)
     with refused("status 404"):
@@ -163,7 +163,7 @@ def project_admin_gets_only_what_is_granted(s: Scene) -> None:
 @source.job("The trust model: an owner's admin manages ports")
 def project_admin_replaces_network_cards(s: Scene) -> None:
     admin = s.member("lab", "admin")
-    s.site.grant_hardware(admin.name, "port_address")
+    s.facility.grant_hardware(admin.name, "port_address")
     nodes = [s.node(owner=admin, lessee=s.red, vlan=s.red.vlan) for _ in range(2)]
     ports = [admin.get(node, "ports")["ports"][0]["uuid"] for node in nodes]
     for node in nodes:

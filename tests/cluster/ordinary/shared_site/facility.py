@@ -1,4 +1,4 @@
-"""The cluster that all jobs share, with its switch, Neutron and image server."""
+"""The switch, Neutron and image server that all jobs share."""
 
 import base64
 import hashlib
@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Any
 
-from model.disks import image, user_data
-from model.ports import FIRST_TENANT_VLAN, IDLE_VLAN, PROVISIONING_VLAN
-from model.server import serve
-from model.switch import Switch
 from tests.testbed.redfish import Json
 from tests.testbed.web import Response
 
-from ..cluster import JobCluster
+from ...model.disks import image, user_data
+from ...model.ports import FIRST_TENANT_VLAN, IDLE_VLAN, PROVISIONING_VLAN
+from ...model.server import serve
+from ...model.switch import Switch
 from ..rounds import Points
+from ..workload import Workload
 from .boot import held_agent
 from .neutron import Neutron
 
@@ -63,25 +63,29 @@ class System:
         return [*self.image_options, f"--user-data={self.name}.yaml", f"--meta-data=hostname={self.name}"]
 
 
-class Site(JobCluster):
-    def launch(self) -> None:
-        self.numbers, self.vlans = count(1), count(FIRST_TENANT_VLAN)
+class Facility:
+    """Starts the workload's cluster, and connects it to these services."""
+
+    def __init__(self, workload: Workload) -> None:
+        cluster = workload.cluster
+        self.workload, self.cluster = workload, cluster
+        self.numbers, self.vlans = workload.numbers, count(FIRST_TENANT_VLAN)
         # The machine at each switch port.
         self.cables: dict[str, Any] = {}
-        self.neutron = Neutron(self)
-        self.origin = serve(self, self._send_image)
+        self.neutron = Neutron(cluster)
+        self.origin = serve(cluster, self._send_image)
         self._builds: dict[str, int] = {}
         self._grants: list[str] = []
         self._grants_lock = threading.Lock()
         self._has_automatic_lessee = False
         # The disturbance points of the job that has each node, by the node's id.
         self.points: dict[str, Points] = {}
-        self._agent = self.programs / "bessemer-agent"
-        if self.seed is not None:
-            self._agent = held_agent(self, lambda node_id: self.points[node_id].during_boot("the ramdisk"))
-        super().launch()
+        agent = cluster.programs / "bessemer-agent"
+        if workload.seed is not None:
+            agent = held_agent(cluster, lambda node_id: self.points[node_id].during_boot("the ramdisk"))
+        workload.start(fake={"machines_dir": str(cluster.dir / "machines"), "agent_program": str(agent)})
         settings = [
-            f"ironic_networking.url={Switch(self, self.cables).url}",
+            f"ironic_networking.url={Switch(cluster, self.cables).url}",
             f"ironic_networking.idle_network=access/native_vlan={IDLE_VLAN}",
             f"ironic_networking.provisioning_network=access/native_vlan={PROVISIONING_VLAN}",
             f"ironic_networking.shared_vlans={PUBLIC_VLAN}",
@@ -89,28 +93,22 @@ class Site(JobCluster):
             f"neutron.provisioning_network={self.neutron.network('provisioning', 'service')}",
         ]
         # A new cluster raises its feature level shortly after it starts.
-        self.wait_until(lambda: self.cli("cluster", "settings", *settings), "the site to accept its settings")
-
-    def config(self, service: str) -> dict[str, object]:
-        config = super().config(service)
-        if service in self.conductors:
-            config["fake"] = {"machines_dir": str(self.dir / "machines"), "agent_program": str(self._agent)}
-        return config
+        cluster.wait_until(lambda: cluster.cli("cluster", "settings", *settings), "the site to accept its settings")
 
     def set_automatic_lessee(self, is_on: bool) -> None:
         if is_on != self._has_automatic_lessee:
-            self.cli("cluster", "settings", f"automatic_lessee={str(is_on).lower()}")
+            self.cluster.cli("cluster", "settings", f"automatic_lessee={str(is_on).lower()}")
             self._has_automatic_lessee = is_on
 
     def grant_hardware(self, project: str, right: str) -> None:
         with self._grants_lock:
             self._grants.append(f"{project}:{right}")
-            self.cli("cluster", "settings", f"projects.hardware={','.join(self._grants)}")
+            self.cluster.cli("cluster", "settings", f"projects.hardware={','.join(self._grants)}")
 
     def publish(self, name: str) -> System:
         build = self._builds[f"/{name}.raw"] = next(self.numbers)
         system = System(name, build, f"{self.origin}/{name}.raw", hashlib.sha256(image(build)).hexdigest())
-        self.write(f"{name}.yaml", system.user_data)
+        self.cluster.write(f"{name}.yaml", system.user_data)
         return system
 
     def _send_image(self, _method: str, path: str, _body: bytes) -> Response:

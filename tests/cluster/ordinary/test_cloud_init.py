@@ -1,22 +1,28 @@
-"""Debian's cloud-init applies a member's host name and address. `../run-cloud-init` downloads it, and runs this file.
+"""Debian's cloud-init applies the host name and the address of a group's member.
 
 It reads the files of the config drive from its seed directory, because the system has no block device.
 Not covered: a bond, and a resolver.
 """
 
 import json
-import os
 import shutil
-from collections.abc import Callable
-from contextlib import AbstractContextManager
 from pathlib import Path
 
-from tests.testbed.checks import check, check_contains
+import pytest
+
+from tests.testbed import tools
 from tests.testbed.processes import run
 
-from .jobs import DNS, GATEWAY
-from .scene import Cloud, Rack
+from .gpu_cloud.jobs import DNS, GATEWAY
+from .gpu_cloud.scene import Rack
+from .rounds import Points
+from .shared_site.facility import Facility
+from .workload import Workload
 
+pytestmark = pytest.mark.full(shard=6)
+
+MODULES = """blinker certifi chardet charset-normalizer configobj idna jinja2 json-pointer jsonpatch markupsafe
+netifaces oauthlib requests serial six urllib3 yaml""".split()
 # The first card, which cloud-init would choose without network data.
 OTHER_CARD = "52:54:00:ff:ff:01"
 SYSTEM = {
@@ -30,7 +36,15 @@ SYSTEM = {
 }
 
 
-def first_boot(r: Rack) -> None:
+@pytest.fixture
+def packages():
+    """The packages are only unpacked. Installed, they would reconfigure this host at its next boot."""
+    tools.packages("ip:iproute2", "isoinfo:genisoimage", "/usr/bin/python3:python3")
+    return tools.unpacked("cloud-init", "ifupdown", *(f"python3-{module}" for module in MODULES))
+
+
+def test_member_gets_its_name_and_address(packages, cluster):
+    r = cluster.enter_context(Rack(Facility(Workload(cluster)), Points()))
     (server,) = r.offer(1)
     r.allocate(
         1, "--name=train", f"--owner={r.red}", "--addresses=10.1.0.10-99/23", f"--gateway={GATEWAY}", f"--dns={DNS}"
@@ -38,24 +52,19 @@ def first_boot(r: Rack) -> None:
     r.red.order("deploy", "--select=group=train", *r.red.system.image_options)
     (name,) = r.members(r.red)
 
-    root, packages = r.site.dir / "system", Path(os.environ["CLOUD_INIT_ROOT"])
+    root = cluster.dir / "system"
     shutil.copytree(packages / "etc", root / "etc")
     seed = {f"var/lib/cloud/seed/config_drive/{path}": text for path, text in server.config_drive().items()}
     for path, text in (SYSTEM | seed).items():
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         (root / path).write_text(text)
-    script = Path(__file__).with_name("first-boot")
+    script = Path(__file__).with_name("gpu_cloud") / "first-boot"
     host_name, cards, routes = map(json.loads, run(script, root, packages, OTHER_CARD, server.mac).splitlines())
 
-    check(host_name == name, f"the host name is {host_name}, not {name}")
+    assert host_name == name
     addresses = [(card["address"], it["local"], it["prefixlen"]) for card in cards for it in card["addr_info"]]
     addresses = [address for address in addresses if not address[1].startswith(("127.", "::1", "fe80:"))]
-    check(addresses == [(server.mac, "10.1.0.10", 23)], f"the cards have the addresses {addresses}")
-    check([route["gateway"] for route in routes] == [GATEWAY], f"the default routes are {routes}")
-    interfaces = (root / "etc/network/interfaces.d/50-cloud-init").read_text()
-    check_contains(interfaces, f"dns-nameservers {DNS}", "the configuration that cloud-init has written")
-
-
-def test_member_gets_its_name_and_address(launch: Callable[[type[Cloud]], AbstractContextManager[Cloud]]) -> None:
-    with launch(Cloud) as cloud:
-        cloud.run_job(first_boot)
+    assert addresses == [(server.mac, "10.1.0.10", 23)]
+    assert [route["gateway"] for route in routes] == [GATEWAY]
+    assert f"dns-nameservers {DNS}" in (root / "etc/network/interfaces.d/50-cloud-init").read_text()
+    cluster.check_servers()
