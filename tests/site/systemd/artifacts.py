@@ -8,9 +8,8 @@ from pathlib import Path
 from tests.release.upgrade.build import build_commit, programs_of, require_programs
 from tests.testbed import tools
 from tests.testbed.cluster import REPOSITORY, TARGET
-from tests.testbed.namespace import online
 from tests.testbed.processes import run
-from tests.testbed.vm.ramdisks import Ramdisks
+from tests.testbed.vm.ramdisks import Ramdisks, building
 
 CACHE = TARGET / "site"
 BUILD_SECONDS = 1800
@@ -36,11 +35,7 @@ def package(programs: Path, source: Path = REPOSITORY, name: str = "new") -> Pat
         for stale in CACHE.glob(f"{name}-*"):
             shutil.rmtree(stale)
         staging = directory.with_suffix(".partial")
-        tools.packages("strip:binutils", "cpio:cpio", "mkfs.vfat:dosfstools", "depmod:kmod", "mcopy:mtools")
-        tools.packages("xorriso:xorriso", "xz:xz-utils", "zstd:zstd")
-        # The ramdisk builder needs current package lists.
-        tools.apt_install()
-        with Ramdisks() as ramdisks, online():
+        with Ramdisks() as ramdisks, building():
             options = "--binaries", programs, "--ramdisk", ramdisks.get(SMALL_RAMDISK), "--output", staging
             run(source / "deploy/debian/build", "--debug", *options, seconds=BUILD_SECONDS)
         shutil.copy(programs / "bessemer-agent", staging)
