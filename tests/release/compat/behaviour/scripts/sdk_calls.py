@@ -3,9 +3,6 @@
 Usage: sdk_calls.py FUNCTION API. The cluster must have the node m1.
 """
 
-# The SDK is not installed for linting.
-# mypy: disable-error-code="import-not-found"
-
 import json
 import sys
 from collections.abc import Iterator
