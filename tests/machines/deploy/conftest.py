@@ -17,7 +17,7 @@ def ramdisk_options(pytestconfig: pytest.Config) -> Options:
 
 @pytest.fixture
 def ramdisk(ramdisks: Callable[[Options], Path], ramdisk_options: Options) -> Path:
-    return ramdisks([*ramdisk_options, "--bootc", "--step-plugin", Path(__file__).with_name("os") / "boot-entry"])
+    return ramdisks([*ramdisk_options, "--step-plugin", Path(__file__).with_name("os") / "boot-entry"])
 
 
 @pytest.fixture

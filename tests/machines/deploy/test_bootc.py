@@ -33,6 +33,11 @@ HOST_NAME = "container.example"
 DISK_BYTES = 24 * GIB
 
 
+@pytest.fixture
+def ramdisk(ramdisks, ramdisk_options):
+    return ramdisks([*ramdisk_options, "--bootc"])
+
+
 def push(directory, reference):
     copy = "skopeo", "copy", "--quiet", "--dest-tls-verify=false"
     run(*copy, f"dir:{directory}", f"docker://{reference}", seconds=BUILD_SECONDS)
