@@ -1,8 +1,5 @@
 """A real Keystone with SQLite, on loopback."""
 
-# openstacksdk is not installed where mypy runs.
-# mypy: disable-error-code="import-not-found"
-
 import os
 import secrets
 from pathlib import Path
