@@ -25,10 +25,14 @@ def create_keys(cluster: FrozenCluster) -> None:
     log_in(cluster)
 
 
-def add_to_token_file(cluster: FrozenCluster, name: str, *options: str) -> None:
+def issue_offline(cluster: FrozenCluster, name: str, *options: str) -> Any:
     # Before 0.2.0, every token is issued offline.
     offline = ["--offline"] if "--offline" in cluster.cli("token", "issue", "--help") else []
-    issued = cluster.json("token", "issue", name, *options, *offline)
+    return cluster.json("token", "issue", name, *options, *offline)
+
+
+def add_to_token_file(cluster: FrozenCluster, name: str, *options: str) -> None:
+    issued = issue_offline(cluster, name, *options)
     cluster.write(f"logins/{name}", issued["token"])
     file = cluster.dir / "tokens"
     cluster.write(file.name, (file.read_text() if file.exists() else "") + issued["line"] + "\n")

@@ -4,6 +4,7 @@ import secrets
 from pathlib import Path
 
 from ..harness.cluster import API, FrozenCluster, address
+from ..harness.sealed import issue_offline
 
 # The tests run at the time of the freeze, so nothing has to stay valid for longer.
 VALIDITY = "365d"
@@ -27,7 +28,7 @@ def generate(cluster: FrozenCluster, output: Path) -> None:
 
     lines = ["# Comments and empty lines are part of the format.", ""]
     for name, options in TOKENS.items():
-        issued = cluster.json("token", "issue", name, *options)
+        issued = issue_offline(cluster, name, *options)
         cluster.write(f"{name}.token", issued["token"] + "\n")
         lines.append(issued["line"])
     cluster.write("tokens", "\n".join(lines) + "\n")
