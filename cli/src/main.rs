@@ -6,6 +6,8 @@ mod commands;
 mod confirm;
 mod failure;
 mod files;
+#[cfg(test)]
+mod fuzz;
 mod help;
 mod host;
 mod output;

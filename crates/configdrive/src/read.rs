@@ -106,3 +106,43 @@ fn walk(volume: &Volume<impl FileSystem>) -> Result<Files, ReadError> {
     }
     Ok(files)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{META_DATA, build_volume};
+
+    /// The zeros before the first descriptor of an ISO. Inputs leave them out.
+    const SYSTEM_AREA_BYTES: usize = ISO_SIGNATURE_AT - 1;
+
+    /// A FAT12 volume of eight sectors with one file.
+    fn fat() -> Vec<u8> {
+        let mut volume = vec![0; 8 * 512];
+        let mut put = |at: usize, bytes: &[u8]| volume[at..][..bytes.len()].copy_from_slice(bytes);
+        put(0, b"\xeb\x3c\x90mkfs.fat\0\x02\x01\x01\0\x01\x10\0\x08\0\xf8\x01\0");
+        put(38, b"\x29\0\0\0\0config-2   FAT12   ");
+        put(510, b"\x55\xaa\xf8\xff\xff\xff\x0f");
+        put(1024, b"USERDATA   \x20");
+        put(1024 + 26, b"\x02\0\x02");
+        put(1536, b"#!");
+        volume
+    }
+
+    #[test]
+    fn fuzz_config_drive() {
+        let files = Files::from([(META_DATA.to_owned(), Arc::from(b"{}".as_slice()))]);
+        let iso = build_volume(&files).unwrap().split_off(SYSTEM_AREA_BYTES);
+        bessemer_fuzz::check(&[iso, fat()], |input| {
+            let is_iso = input.get(1..).is_some_and(|it| it.starts_with(b"CD001"));
+            let mut volume = vec![0; if is_iso { SYSTEM_AREA_BYTES } else { 0 }];
+            volume.extend_from_slice(input);
+            if let Ok(content) = read_file(&volume, META_DATA) {
+                assert!(content.len() <= volume.len());
+            }
+            if let Ok(files) = read_files(&volume) {
+                let total_bytes: usize = files.values().map(|content| content.len()).sum();
+                assert!(files.len() <= ENTRIES_MAX && total_bytes as u64 <= READ_BYTES_MAX);
+            }
+        });
+    }
+}

@@ -15,6 +15,8 @@ mod driver_info;
 mod error;
 pub mod fake;
 mod firmware;
+#[cfg(test)]
+mod fuzz;
 mod health;
 mod inventory;
 pub mod ipmi;

@@ -20,6 +20,8 @@ mod data_dir;
 mod entry;
 mod error;
 mod form;
+#[cfg(test)]
+mod fuzz;
 mod home;
 mod ledger;
 mod log;

@@ -5,6 +5,9 @@
 
 #[cfg(feature = "yaml")]
 pub mod first_boot;
+#[cfg(test)]
+#[cfg(feature = "yaml")]
+mod fuzz;
 pub mod legacy;
 mod message;
 mod parse_error;

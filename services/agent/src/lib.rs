@@ -14,6 +14,8 @@ mod disk;
 
 mod erase;
 mod filesystem;
+#[cfg(test)]
+mod fuzz;
 mod identity;
 mod image;
 mod inject_files;

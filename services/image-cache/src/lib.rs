@@ -21,6 +21,8 @@ mod digests;
 mod durable;
 mod error;
 mod fetch;
+#[cfg(test)]
+mod fuzz;
 mod glance;
 mod head_start;
 mod heal;

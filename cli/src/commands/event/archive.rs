@@ -34,7 +34,7 @@ const DROPPED_FRAME: [&str; 2] = ["{\"after\":\"", "\"}\n"];
 
 /// A line that is no exported event.
 #[derive(Debug, thiserror::Error)]
-enum LineError {
+pub(crate) enum LineError {
     #[error("it is cut off, or not of the form {{\"hash\":\"…\",\"record\":{{…}}}}")]
     Frame,
     #[error("the hash cannot be read: {error}")]
@@ -129,7 +129,7 @@ fn parse_dropped(line: &str) -> Option<Witness> {
     line.strip_prefix(before)?.strip_suffix(behind)?.parse().ok()
 }
 
-fn parse(line: &str) -> Result<Event, LineError> {
+pub(crate) fn parse(line: &str) -> Result<Event, LineError> {
     let [before, between, behind] = FRAME;
     let (hash, bytes) = line
         .strip_prefix(before)

@@ -1,6 +1,6 @@
 //! `bessemer event`: the history of the cluster.
 
-mod archive;
+pub(crate) mod archive;
 pub(crate) mod chain;
 mod export;
 mod history;

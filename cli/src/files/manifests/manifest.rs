@@ -196,7 +196,7 @@ fn objects(mut body: Value) -> Vec<Value> {
 }
 
 #[cfg(test)]
-fn try_of(text: &str) -> Result<Vec<Manifest>, Failure> {
+pub(super) fn try_of(text: &str) -> Result<Vec<Manifest>, Failure> {
     documents("m.yaml", &Arc::new(text.to_owned()), parse("m.yaml", text)?)
 }
 

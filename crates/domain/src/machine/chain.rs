@@ -87,7 +87,7 @@ impl ChainVerifier {
             return Err(BrokenChain::Hash { revision, expected, found });
         }
         let expected = match self.sequences.get(&decoded.subject) {
-            Some(last) => last + 1,
+            Some(last) => last.wrapping_add(1),
             None if self.dropped == Revision(0) => 1,
             // The subject's earlier events may have been dropped.
             None => decoded.sequence,

@@ -15,6 +15,8 @@
 //! No other layer imports this one.
 
 mod command;
+#[cfg(test)]
+mod fuzz;
 mod level_7;
 mod level_8;
 pub mod log;

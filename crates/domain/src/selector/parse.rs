@@ -234,6 +234,29 @@ mod tests {
         }
     }
 
+    #[test]
+    fn fuzz_selector() {
+        let seeds = [
+            " extra.rack == r1 , owner != ops ,extra.example.org/zone,!lessee",
+            "extra.rack in (r1, \"r\"\"2\"),trait notin(CUSTOM_A),extra.row!='a, b'",
+            "state=active,state=deploy failed,state in (error),trait=CUSTOM_A,trait=CUSTOM_B",
+            "!maintenance,health=critical,allocated=any,gpus=8,owner=cn=ops (old)",
+            "fault=power failure,chassis=00000000-0000-0000-0000-00000000000a",
+        ];
+        let extra = serde_json::json!({"rack": ["r1", 2.0], "example": {"org/zone": true}});
+        let extra = extra.as_object().unwrap();
+        bessemer_fuzz::check_text(&seeds, |text| {
+            let Ok(selector) = text.parse::<Selector>() else { return };
+            for requirement in &selector.requirements {
+                requirement.holds(extra, |_| Vec::new());
+            }
+            let displayed = selector.to_string();
+            if displayed.len() <= BYTES_MAX {
+                assert_eq!(displayed.parse::<Selector>(), Ok(selector));
+            }
+        });
+    }
+
     proptest! {
         #[test]
         fn display_round_trips(

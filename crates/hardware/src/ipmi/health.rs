@@ -108,7 +108,7 @@ pub(super) async fn read(tool: &Tool) -> Result<HealthReport, HardwareError> {
 }
 
 /// `CPU1 Temp | 01h | ok | 3.1 | 45 degrees C`
-fn sensor(line: &str) -> Option<Sensor> {
+pub(crate) fn sensor(line: &str) -> Option<Sensor> {
     let [name, _, status, _, reading] = line.split('|').map(str::trim).collect::<Vec<_>>()[..]
     else {
         return None;
@@ -149,7 +149,7 @@ fn judge(states: &str) -> Option<Health> {
 }
 
 /// `1a | 05/12/2024 | 10:22:01 | Power Supply PS1 | Failure detected | Asserted`
-fn entry(line: &str) -> Option<LogEntry> {
+pub(crate) fn entry(line: &str) -> Option<LogEntry> {
     let [_, date, time, ref message @ ..] = line.split('|').map(str::trim).collect::<Vec<_>>()[..]
     else {
         return None;

@@ -4,8 +4,8 @@
 mod boot;
 mod bridging;
 mod console;
-mod health;
-mod tool;
+pub(crate) mod health;
+pub(crate) mod tool;
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -132,7 +132,7 @@ fn kg_key(digits: &str) -> Result<Vec<u8>, HardwareError> {
 }
 
 /// The value of a `name : value` line.
-fn field<'a>(output: &'a str, name: &str) -> Option<&'a str> {
+pub(crate) fn field<'a>(output: &'a str, name: &str) -> Option<&'a str> {
     let mut fields = output.lines().filter_map(|line| line.split_once(':'));
     fields.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
 }

@@ -263,7 +263,7 @@ impl Tool {
 }
 
 /// The lines about the command itself. In verbose mode, probes that most BMCs refuse come first.
-fn without_probes(said: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn without_probes(said: &str) -> impl Iterator<Item = &str> {
     const NOISE: [&str; 3] = ["Loading IANA", "RAW REQ", "RAW RSP"];
     let lines: Vec<_> = said.lines().collect();
     let last = |text: &str| lines.iter().rposition(|line| line.contains(text));

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// The value in `body`. If it is not valid as sent, its encoding and its strings are repaired.
-pub(super) fn parse(body: &[u8]) -> Result<Value, serde_json::Error> {
+pub(crate) fn parse(body: &[u8]) -> Result<Value, serde_json::Error> {
     serde_json::from_slice(body).or_else(|_| serde_json::from_str(&repaired(body)))
 }
 

@@ -24,7 +24,7 @@ mod history;
 mod huawei;
 mod indicator;
 mod inventory;
-mod json;
+pub(crate) mod json;
 mod labels;
 mod layout;
 mod machine;

@@ -7,6 +7,7 @@ mod arriving;
 mod boot;
 mod compression;
 mod damage;
+mod fuzz;
 mod huge;
 mod matrix;
 mod pack;

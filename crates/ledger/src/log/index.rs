@@ -54,8 +54,8 @@ impl Index {
     /// Appends an entry.
     pub(super) fn push(&mut self, slot: Slot) -> io::Result<()> {
         // An empty log that was never purged may start at any index.
-        let expected = self.last().map(|last| last.index + 1);
-        if expected.is_some_and(|expected| expected != slot.id.index) {
+        let expected = self.last().map(|last| last.index.checked_add(1));
+        if expected.is_some_and(|expected| expected != Some(slot.id.index)) {
             let reason = format!("entry {} follows {:?}", slot.id.index, self.last());
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }

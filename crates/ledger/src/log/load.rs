@@ -92,12 +92,14 @@ impl Loaded {
         let first = self.index.range(0, u64::MAX).next().map(|slot| slot.id.index);
         let lost = || segment::name(first_file.unwrap_or(1) - 1);
         match (self.index.purged, first) {
-            (Some(purged), Some(first)) if first > purged.index + 1 => Err(damaged(format!(
-                "entries {} to {} are missing, with {}",
-                purged.index + 1,
-                first - 1,
-                lost()
-            ))),
+            (Some(purged), Some(first)) if first > purged.index.saturating_add(1) => {
+                Err(damaged(format!(
+                    "entries {} to {} are missing, with {}",
+                    purged.index + 1,
+                    first - 1,
+                    lost()
+                )))
+            }
             (None, _) if first_file.is_some_and(|first_file| first_file > 1) => {
                 Err(damaged(format!("its first file is missing: {}", lost())))
             }

@@ -4,6 +4,8 @@
 
 mod disk;
 mod end_mark;
+#[cfg(test)]
+pub(crate) mod fuzz;
 mod index;
 mod load;
 #[cfg(test)]

@@ -22,7 +22,7 @@ const SIZES: Sizes = Sizes { segment_bytes: 4096, reserve_bytes: 1024, cache_byt
 
 /// An in-memory disk. A power failure loses a random subset of the unsynced sectors.
 #[derive(Debug, Clone, Default)]
-struct FailingDisk(Arc<Mutex<Content>>);
+pub(super) struct FailingDisk(Arc<Mutex<Content>>);
 
 #[derive(Debug, Default)]
 struct Content {

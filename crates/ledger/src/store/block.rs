@@ -15,7 +15,7 @@ use super::StoredEvent;
 use super::files::Block;
 
 /// Version of the layout above.
-const FORMAT: u8 = 3;
+pub(super) const FORMAT: u8 = 3;
 
 /// The uncompressed size at which a block is closed. Reading one event decompresses its whole
 /// block.

@@ -10,6 +10,8 @@ mod directory;
 mod files;
 #[cfg(test)]
 mod fixture;
+#[cfg(test)]
+pub(crate) mod fuzz;
 mod history;
 mod index;
 pub(crate) mod interrupted;

@@ -60,12 +60,12 @@ fn split(mut entry: &[u8]) -> Option<(&[[u8; 2]], &[u8])> {
 }
 
 /// The label of an entry whose path starts at a partition, as those of operating systems do.
-pub(super) fn label_of_partition(entry: &[u8]) -> Option<&[[u8; 2]]> {
+pub(crate) fn label_of_partition(entry: &[u8]) -> Option<&[[u8; 2]]> {
     split(entry).filter(|(_, route)| route.starts_with(&PARTITION)).map(|(label, _)| label)
 }
 
 /// The partition that an entry leads to, also by way of a controller.
-pub(super) fn partition_of(entry: &[u8]) -> Option<Signature> {
+pub(crate) fn partition_of(entry: &[u8]) -> Option<Signature> {
     let (_, mut route) = split(entry)?;
     while !route.starts_with(&PARTITION) {
         let [kind, _, low, high] = *route.first_chunk()?;

@@ -91,7 +91,7 @@ fn find<'a>(paths: &'a [String], wanted: &str) -> Option<&'a String> {
 }
 
 /// File and label of the first line: `file,label,arguments,comment` in UTF-16, with or without a byte order mark.
-fn first_entry(list: &[u8]) -> Option<(String, String)> {
+pub(crate) fn first_entry(list: &[u8]) -> Option<(String, String)> {
     let (units, _) = list.as_chunks();
     let units = units.iter().map(|unit| u16::from_le_bytes(*unit)).skip_while(|it| *it == 0xfeff);
     let text: String = char::decode_utf16(units).map_while(Result::ok).collect();

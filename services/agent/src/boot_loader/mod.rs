@@ -2,10 +2,10 @@
 //! the image is run.
 
 mod copy;
-mod entry;
+pub(crate) mod entry;
 mod esp;
 mod left;
-mod loader;
+pub(crate) mod loader;
 mod rivals;
 mod variables;
 

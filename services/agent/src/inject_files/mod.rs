@@ -1,7 +1,7 @@
 //! Ironic's `inject_files` step. It is invoked like a plug-in, but is built in so that symlinks
 //! cannot escape the target file system.
 
-mod request;
+pub(crate) mod request;
 
 use std::collections::BTreeMap;
 use std::fs::{File, Permissions};

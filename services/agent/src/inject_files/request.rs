@@ -32,7 +32,7 @@ enum FileError {
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) struct Request {
+pub(crate) struct Request {
     pub(super) files: Vec<InjectedFile>,
     /// Whether to verify the certificates of download servers.
     pub(super) verify_ca: bool,
@@ -77,7 +77,7 @@ struct Written {
 
 impl Request {
     /// Parses a plug-in step's JSON input.
-    pub(super) fn read(input: &str) -> Result<Self, TaskError> {
+    pub(crate) fn read(input: &str) -> Result<Self, TaskError> {
         let input: Value = serde_json::from_str(input)
             .map_err(|error| TaskError::invalid("input", "", error.to_string()))?;
         let mut files = Vec::new();

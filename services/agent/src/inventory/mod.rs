@@ -8,7 +8,7 @@ mod details;
 mod disks;
 pub(crate) mod drivers;
 mod interfaces;
-mod lldp;
+pub(crate) mod lldp;
 pub(crate) mod media;
 mod multipath;
 mod partitions;

@@ -1,6 +1,8 @@
 //! Reads the files of a disk's ext4, XFS and FAT partitions, without mounting them.
 
 use std::cell::OnceCell;
+#[cfg(test)]
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -25,6 +27,9 @@ enum Reader {
     Linux(FileSystem),
     /// The partition, and the paths of its files.
     Fat(OpenDisk, OnceCell<Vec<String>>),
+    /// The contents of files by their paths. It stands for FAT, which every boot loader reads.
+    #[cfg(test)]
+    Memory(BTreeMap<String, Vec<u8>>),
 }
 
 /// The file systems that can be read, and the error of one that cannot.
@@ -84,8 +89,17 @@ impl Volume {
         Ok(Some(Self { extent, uuid, reader }))
     }
 
+    #[cfg(test)]
+    pub(super) fn in_memory(
+        extent: Extent,
+        uuid: String,
+        files: BTreeMap<String, Vec<u8>>,
+    ) -> Self {
+        Self { extent, uuid, reader: Reader::Memory(files) }
+    }
+
     pub(super) const fn is_fat(&self) -> bool {
-        matches!(self.reader, Reader::Fat(..))
+        !matches!(self.reader, Reader::Linux(_))
     }
 
     pub(super) fn is_named_in(&self, text: &str) -> bool {
@@ -97,6 +111,8 @@ impl Volume {
         match &self.reader {
             Reader::Linux(files) => files.has(path),
             Reader::Fat(..) => self.fat_path(path).is_some(),
+            #[cfg(test)]
+            Reader::Memory(files) => files.contains_key(path),
         }
     }
 
@@ -111,6 +127,11 @@ impl Volume {
                     .filter(|it| it.0.eq_ignore_ascii_case(directory) && !it.1.starts_with('.'))
                     .map(|it| it.1.into())
                     .collect()
+            }
+            #[cfg(test)]
+            Reader::Memory(files) => {
+                let paths = files.keys().filter_map(|path| path.rsplit_once('/'));
+                paths.filter(|it| it.0 == directory).map(|it| it.1.to_owned()).collect()
             }
         }
     }
@@ -134,6 +155,8 @@ impl Volume {
                 let path = self.fat_path(path).ok_or(io::ErrorKind::NotFound)?;
                 Fat::on(part).read_at_most(path, limit_bytes)
             }
+            #[cfg(test)]
+            Reader::Memory(files) => Ok(files.get(path).ok_or(io::ErrorKind::NotFound)?.clone()),
         }
     }
 

@@ -64,7 +64,7 @@ fn uptime() -> Duration {
 }
 
 /// The time since the kernel's start, and the text, of `PRIORITY,SEQUENCE,MICROSECONDS,FLAGS;TEXT`.
-fn parse(record: &str) -> Option<(Duration, &str)> {
+pub(crate) fn parse(record: &str) -> Option<(Duration, &str)> {
     let (header, text) = record.lines().next()?.split_once(';')?;
     // The command line can hold the login of a proxy, or a site's own secrets.
     let is_command_line = text.to_ascii_lowercase().contains("command line");

@@ -2,7 +2,7 @@
 //! repeat. The current task keeps running between sessions.
 
 mod links;
-mod log;
+pub(crate) mod log;
 mod lookup;
 
 use std::error::Error;

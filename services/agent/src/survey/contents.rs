@@ -47,7 +47,7 @@ const AT_END: [(&str, u64, &[u8], Range<usize>); 2] = [
 ];
 
 /// Stops at the first read that fails: each may take minutes on a faulty drive.
-pub(super) fn read(path: &Path) -> Contents {
+pub(crate) fn read(path: &Path) -> Contents {
     let mut contents = Contents::default();
     let examined = OpenDisk::open_read_only(path).and_then(|disk| examine(&disk, &mut contents));
     if let Err(error) = examined {

@@ -1,6 +1,6 @@
 //! Lists every storage medium of the machine with its contents, and plans a task on that list.
 
-mod contents;
+pub(crate) mod contents;
 pub(crate) mod superblock;
 
 use std::path::{Path, PathBuf};

@@ -430,7 +430,7 @@ fn retry_after(response: &reqwest::Response) -> Option<Duration> {
 }
 
 /// First byte and length of the whole in a `Content-Range: bytes 5-9/10`.
-fn content_range(value: &str) -> Option<(u64, Option<u64>)> {
+pub(crate) fn content_range(value: &str) -> Option<(u64, Option<u64>)> {
     let (range, total) = value.strip_prefix("bytes ")?.split_once('/')?;
     Some((range.split_once('-')?.0.parse().ok()?, total.parse().ok()))
 }

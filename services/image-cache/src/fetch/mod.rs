@@ -1,11 +1,11 @@
 //! Gets sources: over HTTP, and from the directories that `file://` may name.
 
 mod body;
-mod download;
+pub(crate) mod download;
 mod error;
 mod local;
 mod origins;
-mod refusal;
+pub(crate) mod refusal;
 mod s3;
 mod spool;
 

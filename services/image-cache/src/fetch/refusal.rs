@@ -66,7 +66,7 @@ pub(super) async fn explain(origins: &Origins, url: &Url, response: Response) ->
 
 /// The code and message of an object store's or a registry's error. The rest of an S3 error repeats
 /// the signed request, and other pages may be of servers that the caller cannot reach.
-fn quote(body: &str, secrets: &[String]) -> Option<String> {
+pub(crate) fn quote(body: &str, secrets: &[String]) -> Option<String> {
     let json: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
     let element = |name: &str| {
         let (_, error) = body.split_once("<Error")?;

@@ -34,7 +34,7 @@ impl PullSecret {
         Ok(Arc::new(origins.logged_in(username, password)))
     }
 
-    fn login(&self) -> Option<(String, String)> {
+    pub(crate) fn login(&self) -> Option<(String, String)> {
         let text = String::from_utf8(BASE64.decode(&self.0).ok()?).ok()?;
         let (username, password) = text.trim_end().split_once(':')?;
         // A whole auth file also has a colon, but is no login.

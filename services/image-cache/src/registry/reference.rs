@@ -80,7 +80,7 @@ impl Reference {
         };
         let is_host = Url::parse(&format!("https://{host}"))
             .is_ok_and(|url| url.path() == "/" && url.username().is_empty());
-        if host.is_empty() || !is_host {
+        if host.is_empty() || host.contains(['?', '#']) || !is_host {
             return Err(ReferenceError::Host { host: host.to_string() });
         }
         if !repository.split('/').all(is_repository_part) {

@@ -8,7 +8,7 @@ mod http;
 mod maintenance;
 mod pace;
 mod problem;
-mod range;
+pub(crate) mod range;
 mod reader;
 mod sources;
 mod uploads;

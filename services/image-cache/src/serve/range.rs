@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// A parsed `Range` header.
 #[derive(Debug, Eq, PartialEq)]
-pub(super) enum Wanted {
+pub(crate) enum Wanted {
     /// All of it: no header, or one that RFC 9110 lets a server ignore.
     Whole,
     /// These bytes, not empty.
@@ -14,7 +14,7 @@ pub(super) enum Wanted {
 }
 
 /// Reads a `Range` header for a body of `total_bytes`.
-pub(super) fn parse(header: Option<&str>, total_bytes: u64) -> Wanted {
+pub(crate) fn parse(header: Option<&str>, total_bytes: u64) -> Wanted {
     let Some((first, last)) = header
         .and_then(|header| header.strip_prefix("bytes="))
         .filter(|ranges| !ranges.contains(','))

@@ -1,5 +1,5 @@
 use super::super::Wanted;
-use super::super::manifest::of;
+use super::super::manifest::{of, try_of};
 use super::*;
 use crate::output::json as shown;
 
@@ -291,4 +291,36 @@ fn host_in_use_stops_no_other() {
     let spec = "bmc: {address: a}, externallyProvisioned: true, \
                 raid: {hardwareRAIDVolumes: [{level: '1'}]}";
     assert!(host_with(spec).unwrap().notes[0].starts_with("spec.raid is ignored"));
+}
+
+/// Our own kinds, and those of Metal3 with the fields that [`HOST`] lacks.
+const OTHER_SEEDS: [&str; 4] = [
+    "kind: List\nitems:\n- kind: Node\n  metadata: &m {name: m1, labels: {os: 22.10}}\n  \
+     spec: {driver: fake, extra: {<<: *m}}\n  ports: ['52-54-00-00-00-0A']\n  power: on\n  \
+     deployment: {image: {source: 'http://a/b', checksum: ab}}\n",
+    r#"{"kind": "Runbook", "metadata": {"name": "CUSTOM_A"},
+        "spec": {"steps": [{"interface": "bios", "step": "factory_reset", "order": 1}]}}"#,
+    "kind: BareMetalHost\nmetadata: {name: h}\nspec:\n  bootMode: UEFI\n  \
+     bmc: {address: 'ipmi://[fd00::5]:6230?privilegelevel=operator'}\n  \
+     raid: {softwareRAIDVolumes: [{level: 1, sizeGibibytes: 9}]}\n---\n\
+     kind: HostFirmwareSettings\nmetadata: {name: h}\nspec: {settings: {Cores: 4}}\n",
+    "kind: Secret\nmetadata: {name: n}\nstringData: {value: 'links: []'}\n---\n\
+     kind: Metal3MachineTemplate\nmetadata: {name: t}\nspec: {template: {spec: {\
+     image: {url: 'oci://a/b'}, networkData: {name: n}, hostSelector: {matchLabels: {rack: 7}}}}}",
+];
+
+#[test]
+fn fuzz_manifests() {
+    // Parallel iterators then run on this thread, and no other spins while it waits for work.
+    let _pool =
+        rayon::ThreadPoolBuilder::new().num_threads(1).use_current_thread().build().unwrap();
+    let seeds: Vec<_> = OTHER_SEEDS.into_iter().chain([HOST]).collect();
+    bessemer_fuzz::check_text(&seeds, |text| {
+        let Ok(wanted) = try_of(text).and_then(|it| Wanted::read(&it)) else { return };
+        for machine in &wanted.machines {
+            assert_eq!(machine.request(&machine.name).is_some(), machine.deployment.is_some());
+            // This reads the text again, as the first release did.
+            let _ = machine.legacy_deployment.get();
+        }
+    });
 }

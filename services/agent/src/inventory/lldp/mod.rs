@@ -73,7 +73,7 @@ fn index_of(interface: &str) -> Option<i32> {
 }
 
 /// Parses the TLVs of a frame; `None` without the two that are mandatory.
-fn parse(mut frame: &[u8]) -> Option<Neighbour> {
+pub(crate) fn parse(mut frame: &[u8]) -> Option<Neighbour> {
     let mut neighbour = Neighbour::default();
     while let Some((header, rest)) = frame.split_first_chunk::<2>() {
         let header = u16::from_be_bytes(*header);

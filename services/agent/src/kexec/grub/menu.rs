@@ -1,5 +1,7 @@
 //! The entries and assignments of a generated `grub.cfg`. Conditions are not evaluated.
 
+use std::collections::BTreeMap;
+
 use super::words;
 
 /// `grub-mkconfig` nests one level.
@@ -8,8 +10,8 @@ const DEPTH_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Menu {
     items: Vec<Item>,
-    /// The name and the unexpanded value of every assignment, in any block.
-    assignments: Vec<(String, String)>,
+    /// The unexpanded values that are assigned to each name, in any block.
+    assignments: BTreeMap<String, Vec<String>>,
 }
 
 #[derive(Debug)]
@@ -31,7 +33,10 @@ impl Menu {
     pub(super) fn parse(text: &str) -> Self {
         let text = text.replace("\\\n", "");
         let lines: Vec<_> = text.lines().map(str::trim).collect();
-        let assignments = lines.iter().filter_map(|line| assignment(line)).collect();
+        let mut assignments = BTreeMap::<_, Vec<_>>::new();
+        for (name, value) in lines.iter().filter_map(|line| assignment(line)) {
+            assignments.entry(name).or_default().push(value);
+        }
         Self { items: items(&mut lines.into_iter(), 0), assignments }
     }
 
@@ -48,7 +53,7 @@ impl Menu {
     }
 
     pub(super) fn assignments(&self, name: &str) -> impl Iterator<Item = &str> {
-        self.assignments.iter().filter(move |it| it.0 == name).map(|it| it.1.as_str())
+        self.assignments.get(name).into_iter().flatten().map(String::as_str)
     }
 
     /// The item for a value of `default`, in which `>` enters a submenu.

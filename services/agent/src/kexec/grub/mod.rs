@@ -129,7 +129,12 @@ impl<'a> Config<'a> {
     }
 
     fn expand(&self, text: &str) -> Result<Vec<String>, KexecError> {
-        words::split(text, |name| self.variable(name)).map_err(|it| self.unclear(it.to_string()))
+        // A line can use a variable any number of times, and each lookup reads all its assignments.
+        let known = std::cell::RefCell::new(std::collections::BTreeMap::new());
+        let lookup = |name: &str| {
+            known.borrow_mut().entry(name.to_owned()).or_insert_with(|| self.variable(name)).clone()
+        };
+        words::split(text, lookup).map_err(|it| self.unclear(it.to_string()))
     }
 
     fn menu_entry(&self, volumes: &[Volume], lines: &[String]) -> Result<Entry, KexecError> {

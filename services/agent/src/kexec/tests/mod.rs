@@ -1,5 +1,7 @@
 //! Disks that are laid out as distributions do it, and the entry that is found on each.
 
+mod fuzz;
+
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::{FileExt, symlink};
