@@ -70,7 +70,7 @@ pub(crate) async fn renew_boot_source(
     {
         Some((Some(iso), config_drive)) => bmc.renew_boot_iso(&iso, config_drive.as_deref()).await,
         Some((None, _)) => bmc.set_boot_device(NETWORK).await,
-        None if bmc.may_start_agent() => select_disk(&node, bmc).await,
+        None if bmc.may_start_agent() => select_disk(bmc).await,
         None => Ok(()),
     }
 }
@@ -98,10 +98,9 @@ pub(crate) async fn set_boot_mode(bmc: &Bmc<'_>) -> Result<(), BmcError> {
     }
 }
 
-/// Leaves the boot order of an unused machine alone, unless an override is known to be set.
-async fn select_disk(node: &Node, bmc: &Bmc<'_>) -> Result<(), BmcError> {
-    let is_assumed = node.deployment.is_none() && !node.spec.is_fake();
-    if bmc.boots_from(BootDevice::Disk).await?.unwrap_or(is_assumed) {
+/// A BMC that does not show its boot source may still have the agent's, so it gets the request too.
+async fn select_disk(bmc: &Bmc<'_>) -> Result<(), BmcError> {
+    if bmc.boots_from(BootDevice::Disk).await? == Some(true) {
         return Ok(());
     }
     bmc.boot_installed_system().await
