@@ -56,11 +56,16 @@ fn transfers_with(
         let to = heir(&item, from).filter(|to| to != from)?;
         // A lessee's system that goes to an owner serves no allocation, before or after.
         let is_owners = from.is_lease() && to.owner != Party::Site;
-        Some(served(state, node, &to, keeps_allocation && !is_owners))
+        Some((state.served(node, from), served(state, node, &to, keeps_allocation && !is_owners)))
     });
+    // A failed first deployment may not have erased yet, so other tenants' data keeps its label.
+    let takes_all_data = !state.has_failed_to_install(node);
     for item in state.items(node) {
         for from in state.label(node, &item).iter() {
-            let with_system = heir_of_system.clone().filter(|_| item == Item::Data);
+            let with_system = heir_of_system
+                .as_ref()
+                .filter(|(user, _)| item == Item::Data && (takes_all_data || user == from))
+                .map(|(_, to)| to.clone());
             if let Some(to) = with_system.or_else(|| heir(&item, from)).filter(|it| it != from) {
                 all.entry((from.clone(), to)).or_default().insert(item.clone());
             }

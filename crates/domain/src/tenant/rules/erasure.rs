@@ -54,7 +54,7 @@ impl State {
     }
 
     /// Whether the node's deployment has failed on a machine that had no system.
-    fn has_failed_to_install(&self, node: &Node) -> bool {
+    pub(crate) fn has_failed_to_install(&self, node: &Node) -> bool {
         node.provision.state == ProvisionState::DeployFailed && self.installs_first_system(node)
     }
 
