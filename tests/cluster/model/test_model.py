@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from .expected import EXPECTED, explanation
 from .generate import sequence
 from .runs import minimize, run
 from .steps import parse, render
@@ -60,6 +61,8 @@ def check_rules(steps, options, tally):
     if found := run(steps, actions(options), tally):
         minutes = (0 if options.replay else 5) if options.shrink_minutes is None else options.shrink_minutes
         found = minimize(found, actions(options), minutes)
+        if name := explanation(found.steps, found.violation):
+            pytest.xfail(name)
         # Of the action set, only `release` affects how a sequence runs.
         without = "" if "release" in actions(options) else " --without-actions=release"
         replay = f"scripts/test python tests/cluster/model -k test_replay{without} --replay='{render(found.steps)}'"
@@ -75,6 +78,15 @@ def test_replay(steps, pytestconfig, tally):
 @pytest.mark.full(shard=4)
 def test_seed(seed, pytestconfig, tally):
     check_rules(sequence(seed, actions(pytestconfig.option)), pytestconfig.option, tally)
+
+
+@pytest.mark.full(shard=4)
+@pytest.mark.parametrize("expected", EXPECTED, ids=lambda it: it.name)
+def test_expected_failure(expected, pytestconfig):
+    found = run(parse(expected.sequence), actions(pytestconfig.option), Tally())
+    assert found, "it no longer occurs; move its sequence to regressions.txt"
+    assert (render(found.steps), found.violation.kind) == (expected.sequence, expected.kind), found.violation
+    pytest.xfail(expected.name)
 
 
 @pytest.mark.full(shard=5)

@@ -20,7 +20,7 @@ pub(crate) fn decide(
     force: bool,
 ) -> Decision {
     check_at_rest(node)?;
-    if let Some(other) = other_nodes(state, node, identity).first().filter(|_| !force) {
+    if let Some(other) = owners(state, node, identity).first().filter(|_| !force) {
         let reason = format!(
             "has a BMC that reports the machine of node {} ({identity}); correct the BMC \
              addresses. If the board was moved here, use --force",
@@ -44,6 +44,20 @@ pub(crate) fn decide(
     Ok(events)
 }
 
+/// The other nodes that have this machine.
+///
+/// Machines can share a serial number, so those count only where they differ from the node's own.
+fn owners<'a>(state: &'a State, node: &Node, seen: &SystemIdentity) -> Vec<&'a Node> {
+    let mut found = other_nodes(state, node, seen);
+    if likeness(&node.machine.identity, seen) == Likeness::Other && !seen.serials.is_empty() {
+        found.extend(state.nodes().filter(|other| {
+            let recorded = &other.machine.identity;
+            recorded.same_uuid(seen).is_none() && recorded.serials == seen.serials
+        }));
+    }
+    found
+}
+
 fn check_at_rest(node: &Node) -> Result<(), RequestError> {
     check_idle(node, "accept-machine")?;
     if node.power.request.is_some() || !node.management.requests.is_empty() {
@@ -65,7 +79,7 @@ fn take_from_donors(state: &State, node: &Node, identity: &SystemIdentity) -> De
     let on_bmc = state.nodes_on_bmc_of(&node.spec).into_iter().filter(|other| {
         other.id != node.id && likeness(&other.machine.identity, identity) != Likeness::Other
     });
-    let donors = other_nodes(state, node, identity).into_iter().chain(on_bmc);
+    let donors = owners(state, node, identity).into_iter().chain(on_bmc);
     let donors: BTreeMap<_, _> = donors.map(|donor| (donor.id, donor)).collect();
     let mut events = Vec::new();
     for donor in donors.into_values() {

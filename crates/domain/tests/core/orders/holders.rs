@@ -78,6 +78,22 @@ fn accept(world: &mut World, identity: SystemIdentity, port: u128, force: bool) 
 }
 
 #[test]
+fn machine_without_a_uuid_is_taken_from_its_node_only_by_force() {
+    let sled = |serial| SystemIdentity::new("", ["chassis-7", serial]);
+    let mut world = World::new();
+    for (number, serial) in [(2, "sled-b"), (1, "sled-a")] {
+        create(&mut world, number, serial);
+        provide(&mut world, number, sled(serial));
+    }
+    let error = accept(&mut world, sled("sled-b"), 1, false).unwrap_err();
+    assert!(error.to_string().contains("--force"), "{error}");
+    accept(&mut world, sled("sled-new"), 1, false).unwrap();
+    accept(&mut world, sled("sled-b"), 1, true).unwrap();
+    world.subject = id(2);
+    assert_eq!(world.node().machine.identity, SystemIdentity::default());
+}
+
+#[test]
 fn node_that_recorded_a_machine_first_holds_it() {
     for (addresses, identity) in
         [(["bmc", "10.0.0.1"], board(1)), (["bmc", "BMC"], SystemIdentity::default())]
