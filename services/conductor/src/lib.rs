@@ -12,6 +12,7 @@ mod bmc;
 mod boots;
 mod cluster;
 mod config;
+pub mod embedded;
 mod http;
 mod images;
 mod logs;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
+use std::sync::LazyLock;
 
 use regex::Regex;
 use serde_json::Value;
@@ -182,15 +183,17 @@ fn api_front_ends_depend_only_on_handlers() {
 }
 
 /// The conductor's modules. Each may import only those before it.
-const CONDUCTOR_LAYERS: &str = "config retry metrics progress traces cluster logs boots images publish http agent network bmc steps reconcile start";
+const CONDUCTOR_LAYERS: &str = "config retry metrics progress traces cluster logs boots images publish http agent network bmc steps reconcile embedded start";
 
 /// The paths in a file that start with `crate`, `super` or `self`, relative to the crate's root.
 fn imports(source: &str, module: &[String]) -> Vec<Vec<String>> {
+    static PATH: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(?-u:\b(?:crate|super|self)::(?:\w+::)*)(?:\{[^;]*\}|(?-u:\w+))").unwrap()
+    });
     let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let code: Vec<_> = product.lines().filter(|line| !line.trim().starts_with("//")).collect();
-    let pattern = Regex::new(r"\b(?:crate|super|self)::(?:\w+::)*(?:\{[^;]*\}|\w+)").unwrap();
     let mut paths = Vec::new();
-    for found in pattern.find_iter(&code.join(" ")) {
+    for found in PATH.find_iter(&code.join(" ")) {
         let (prefix, group) = found.as_str().split_once("::{").unwrap_or((found.as_str(), "self"));
         for leaf in group.trim_end_matches('}').split(',') {
             let mut path = module.to_vec();

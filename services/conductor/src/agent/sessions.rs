@@ -352,8 +352,9 @@ impl Sessions {
     ) {
         loop {
             let mut message = tokio::select! {
-                message = timeout(SILENCE_MAX, messages.try_next()) => message,
+                biased;
                 () = end.cancelled() => break,
+                message = timeout(SILENCE_MAX, messages.try_next()) => message,
             };
             if let Ok(Ok(Some(message))) = &mut message {
                 self.logs.append_from_agent(node, std::mem::take(&mut message.log));

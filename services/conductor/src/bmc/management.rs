@@ -49,7 +49,7 @@ pub(crate) async fn carry_out(
     while let Err(error) = order(gate, node, epoch, &request.change).await {
         let last_error =
             RequestError::Refused { change: request.change.clone(), cause: masked(&chain(&error)) };
-        if !error.is_retryable() || std::time::Instant::now() >= deadline {
+        if !error.is_retryable() || Instant::now() >= deadline {
             return Err(last_error);
         }
         tracing::warn!(node.id = %node, error = %last_error, "trying again");

@@ -46,7 +46,7 @@ pub(crate) struct PowerControl {
     pub(crate) http_url: Option<String>,
 }
 
-fn deadline(control: &PowerControl, node: NodeId, until: Timestamp) -> std::time::Instant {
+fn deadline(control: &PowerControl, node: NodeId, until: Timestamp) -> tokio::time::Instant {
     let cluster = &control.gate.cluster;
     let since = cluster.replica.look(|it| Some(it.node(node)?.power.request.as_ref()?.since));
     cluster.deadline(since.unwrap_or_default(), until)
@@ -81,7 +81,7 @@ pub(crate) async fn set(
         tokio::time::sleep(BMC_LAG).await;
     }
     let deadline = deadline(control, node, until);
-    let is_late = || std::time::Instant::now() >= deadline;
+    let is_late = || tokio::time::Instant::now() >= deadline;
     let mut backoff = retry::backoff();
     let note = control.progress.retry_note(node);
     let mut last_error = "no conductor handled it in time".to_owned();
@@ -137,7 +137,7 @@ pub(crate) async fn inject_nmi(
         last_error: last_error.to_owned(),
     };
     let deadline = deadline(control, node, until);
-    let is_late = || std::time::Instant::now() >= deadline;
+    let is_late = || tokio::time::Instant::now() >= deadline;
     let begin = CommandBody::BeginPower { node, epoch: epoch.0, requested_at };
 
     if !is_late() {

@@ -1,13 +1,13 @@
 //! The cluster as the rest of the conductor sees it: the state, the lease, and a way to propose.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::node::observation::Observation;
 use bessemer_domain::process::lease::OwnLease;
 use bessemer_domain::{CommandBody, Outcome, RequestError, Timestamp};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::epoch::Epoch;
 use super::replica::Replica;
@@ -59,7 +59,7 @@ impl Cluster {
 
     /// Without the lease, other conductors may be working on this one's nodes.
     pub(crate) fn has_lease(&self) -> bool {
-        self.lease.borrow().is_held(Instant::now())
+        self.lease.borrow().is_held(Instant::now().into_std())
     }
 
     /// Fails for a node with `observe_only`. Every change to a BMC or a switch passes this check.
@@ -74,7 +74,7 @@ impl Cluster {
     /// before each request that changes the machine.
     pub(crate) async fn entitled(&self, node: NodeId, epoch: Epoch) {
         // The sender lives as long as the conductor.
-        self.lease.clone().wait_for(|lease| lease.is_held(Instant::now())).await.ok();
+        self.lease.clone().wait_for(|lease| lease.is_held(Instant::now().into_std())).await.ok();
         let Identity { id, incarnation } = &*self.own;
         let is_held = self.replica.look(|state| {
             let claim = state.node(node).and_then(|node| node.claim.as_ref());

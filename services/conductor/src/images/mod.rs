@@ -113,7 +113,7 @@ struct Cache {
 
 /// Why an image was not prepared.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PrepareError {
+pub enum PrepareError {
     /// A permanent error: the cache has rejected the request.
     #[error("{message}")]
     Refused {

@@ -29,7 +29,7 @@ pub(crate) struct Workers {
     pub(crate) power: PowerControl,
 }
 
-pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
+pub(crate) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
     let cluster = &workers.steps.cluster;
     match effect {
         Effect::Claim => claim(cluster, node).await,

@@ -5,7 +5,7 @@
 
 mod agent;
 mod boot;
-mod common;
+pub(crate) mod common;
 mod config_drive;
 mod deployment;
 mod disk;

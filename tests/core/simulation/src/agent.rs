@@ -5,11 +5,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bessemer_domain::process::task::{Answer, Start, TaskAction, TaskEnd, TaskTracker};
+use bessemer_proto::v1;
+use bessemer_proto::v1::conductor_message::Message as ToAgent;
+use bessemer_proto::v1::start_task::Task;
+use bessemer_proto::v1::task_update::Update;
+use bessemer_proto::v1::write_image_task::Source;
 use futures::FutureExt;
 use futures::future::Either;
 
-use crate::conductor::{Hello, ToAgent, ToConductor};
 use crate::disk::{Content, DISK_CHUNKS, Image};
+use crate::equipment::agent::{self as protocol, plain_machine};
 use crate::executor::race;
 use crate::machine::Machine;
 use crate::network::{Connection, Host, connect};
@@ -21,23 +26,6 @@ const HEARTBEAT: Duration = Duration::from_secs(2);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const ADMISSION_LIMIT: Duration = Duration::from_secs(10);
 
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Task {
-    Write(Image),
-    Erase,
-    Sync,
-    /// An operator's plug-in step.
-    Plugin,
-}
-
-/// The status that an agent reports for a task.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Report {
-    Progress,
-    Succeeded,
-    Failed(String),
-}
-
 /// A task was stopped before it finished.
 struct Cancelled;
 
@@ -45,10 +33,10 @@ struct Cancelled;
 struct Running {
     task_id: String,
     stop: Rc<Watch<bool>>,
-    ending: Rc<Watch<Option<TaskEnd<Report>>>>,
+    ending: Rc<Watch<Option<TaskEnd<Update>>>>,
 }
 
-type Wire = Connection<ToConductor, ToAgent>;
+type Wire = Connection<v1::AgentMessage, v1::ConductorMessage>;
 
 /// The session has ended.
 struct SessionEnd;
@@ -56,7 +44,7 @@ struct SessionEnd;
 struct Agent {
     world: Rc<World>,
     index: usize,
-    tracker: TaskTracker<Task, Report>,
+    tracker: TaskTracker<Task, Update>,
     running: Option<Running>,
 }
 
@@ -120,10 +108,12 @@ impl Agent {
         let Some(current) = self.world.conductors[conductor].current() else { return SessionEnd };
         let (wire, far) = connect(&self.world, here, there);
         let token = self.machine().memory.borrow().as_ref().map(|memory| memory.token.clone());
-        let hello = Hello { node: self.machine().node, token: token.unwrap_or_default() };
-        exec.spawn(&self.world.process_of(there), current.serve(hello, far));
-        let first = exec.timeout(ADMISSION_LIMIT, wire.receive()).await;
-        let Some(Some(message @ ToAgent::Welcome { .. })) = first else { return SessionEnd };
+        let (inventory, _) = plain_machine(&self.index.to_string());
+        wire.send(protocol::hello(self.machine().node, &token.unwrap_or_default(), &inventory));
+        exec.spawn(&self.world.process_of(there), current.serve(far));
+        let Some(Some(message)) = exec.timeout(ADMISSION_LIMIT, wire.receive()).await else {
+            return SessionEnd;
+        };
         if self.world.is_sabotaged(Sabotage::AgentForgetsAnswers) && self.running.is_none() {
             self.tracker = TaskTracker::new(self.tracker.highest_epoch());
         }
@@ -150,7 +140,7 @@ impl Agent {
                     acts.into_iter().try_for_each(|act| self.run_action(act, wire))
                 }
                 Either::Right(()) => {
-                    wire.send(ToConductor::Heartbeat);
+                    wire.send(protocol::heartbeat());
                     beat_at = exec.now() + HEARTBEAT;
                     Ok(())
                 }
@@ -161,11 +151,16 @@ impl Agent {
         }
     }
 
-    fn on_message(&mut self, message: ToAgent, wire: &Wire) -> Result<(), SessionEnd> {
-        let (epoch, act) = match message {
-            ToAgent::Welcome { epoch } => (epoch, self.tracker.welcome(epoch)),
-            ToAgent::Start(start) => (start.epoch, self.tracker.start(start)),
-            ToAgent::Cancel { task_id, epoch } => (epoch, self.tracker.cancel(&task_id, epoch)),
+    fn on_message(&mut self, message: v1::ConductorMessage, wire: &Wire) -> Result<(), SessionEnd> {
+        let (epoch, act) = match message.message.ok_or(SessionEnd)? {
+            ToAgent::Welcome(welcome) => (welcome.epoch, self.tracker.welcome(welcome.epoch)),
+            ToAgent::StartTask(v1::StartTask { task_id, epoch, resume, task, .. }) => {
+                let task = task.ok_or(SessionEnd)?;
+                (epoch, self.tracker.start(Start { task_id, epoch, resume, task }))
+            }
+            ToAgent::CancelTask(cancel) => {
+                (cancel.epoch, self.tracker.cancel(&cancel.task_id, cancel.epoch))
+            }
         };
         if let Some(memory) = self.machine().memory.borrow_mut().as_mut() {
             memory.epoch = memory.epoch.max(self.tracker.highest_epoch());
@@ -177,18 +172,20 @@ impl Agent {
         act.map_or(Ok(()), |act| self.run_action(act, wire))
     }
 
-    fn run_action(&mut self, act: TaskAction<Task, Report>, wire: &Wire) -> Result<(), SessionEnd> {
+    fn run_action(&mut self, act: TaskAction<Task, Update>, wire: &Wire) -> Result<(), SessionEnd> {
         match act {
             TaskAction::Begin(start) => self.begin(start),
             TaskAction::Stop => self.running.iter().for_each(|running| running.stop.set(true)),
             TaskAction::ReportProgress => {
                 if let Some(Running { task_id, .. }) = &self.running {
-                    let task_id = task_id.clone();
-                    wire.send(ToConductor::Update { task_id, report: Report::Progress });
+                    wire.send(protocol::update(
+                        task_id.clone(),
+                        Update::Progress(Default::default()),
+                    ));
                 }
             }
             TaskAction::Send(Answer { task_id, answer }) => {
-                wire.send(ToConductor::Update { task_id, report: answer });
+                wire.send(protocol::update(task_id, answer));
             }
             TaskAction::Leave => return Err(SessionEnd),
         }
@@ -196,7 +193,7 @@ impl Agent {
     }
 
     fn begin(&mut self, start: Start<Task>) {
-        self.note(&format!("begins {:?} resume={} {}", start.task, start.resume, start.task_id));
+        self.note(&format!("begins resume={} {}", start.resume, start.task_id));
         let node = self.machine().node;
         let begun = self.world.invariants.steps_once.borrow_mut().begun(node, &start.task_id);
         self.world.check(begun);
@@ -209,12 +206,16 @@ impl Agent {
         self.running = Some(running);
         let (world, index) = (Rc::clone(&self.world), self.index);
         self.world.exec.spawn(&self.machine().process(), async move {
-            let done = world.perform(index, start.task, start.resume, &stop).await;
+            let done = world.perform(index, &start.task, start.resume, &stop).await;
             let (task_end, is_final) = match done {
-                Ok(()) => (TaskEnd::Final(Report::Succeeded), true),
-                Err(Cancelled) => {
-                    (TaskEnd::Cancelled(Report::Failed("CANCELLED".to_owned())), false)
-                }
+                Ok(()) => (
+                    TaskEnd::Final(protocol::plain_result(
+                        &start.task,
+                        plain_machine(&index.to_string()),
+                    )),
+                    true,
+                ),
+                Err(Cancelled) => (TaskEnd::Cancelled(protocol::failed("CANCELLED", "")), false),
             };
             world.note(&format!("machine {index}: ended {} final={is_final}", start.task_id));
             world.invariants.steps_once.borrow_mut().ended(node, &start.task_id, is_final);
@@ -224,7 +225,7 @@ impl Agent {
 }
 
 /// Resolves when the running task ends. Stays pending if no task runs.
-async fn ending_of(running: Option<&Running>) -> TaskEnd<Report> {
+async fn ending_of(running: Option<&Running>) -> TaskEnd<Update> {
     match running {
         Some(running) => running.ending.until(Clone::clone).await,
         None => std::future::pending().await,
@@ -235,12 +236,16 @@ impl World {
     async fn perform(
         &self,
         index: usize,
-        task: Task,
+        task: &Task,
         resume: bool,
         stop: &Watch<bool>,
     ) -> Result<(), Cancelled> {
         match task {
-            Task::Write(image) => {
+            Task::WriteImage(write) if !write.check_only => {
+                let Some(Source::Pack(pack)) = &write.source else {
+                    panic!("{write:?} has no pack")
+                };
+                let image = Image::of_size(pack.raw_size_bytes);
                 self.wipe(index, image).await;
                 let outcome = self.write_image(index, image, resume, stop).await;
                 if outcome.is_err() {
@@ -248,12 +253,16 @@ impl World {
                 }
                 outcome
             }
-            Task::Erase => self.erase(index).await,
-            Task::Sync => {
+            Task::EraseDevices(_) | Task::EraseDevicesMetadata(_) => self.erase(index).await,
+            Task::Sync(_) => {
                 self.flush(index).await;
                 Ok(())
             }
-            Task::Plugin => self.plugin_step(stop).await,
+            Task::Plugin(_) => self.plugin_step(stop).await,
+            _ => {
+                self.exec.pause(1..=60).await;
+                Ok(())
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 //! each seed gives its own reproducible interleaving.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use futures::future::{Either, select};
+use futures::task::AtomicWaker;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 type Task = Pin<Box<dyn Future<Output = ()>>>;
@@ -42,59 +44,48 @@ struct Slot {
     task: Option<Task>,
 }
 
-type Timers = RefCell<BTreeMap<(Duration, u64), Waker>>;
-
-/// A pending timer. Dropping it cancels it.
-struct Timer<'a> {
-    timers: &'a Timers,
-    key: (Duration, u64),
-}
-
-impl Drop for Timer<'_> {
-    fn drop(&mut self) {
-        self.timers.borrow_mut().remove(&self.key);
-    }
-}
-
 /// The tasks, the time and the randomness of one run.
 pub(crate) struct Executor {
-    now: Cell<Duration>,
+    start: Instant,
     drawn: Cell<u64>,
     random: RefCell<Rng>,
-    ready: Arc<Mutex<Vec<u64>>>,
-    timers: Timers,
+    ready: Arc<Ready>,
     tasks: RefCell<BTreeMap<u64, Slot>>,
+}
+
+#[derive(Default)]
+struct Ready {
+    /// A set, because tokio wakes the tasks that wait for one channel in a random order.
+    tasks: Mutex<BTreeSet<u64>>,
+    executor: AtomicWaker,
 }
 
 struct TaskWaker {
     task: u64,
-    ready: Arc<Mutex<Vec<u64>>>,
+    ready: Arc<Ready>,
 }
 
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
-        let mut ready = self.ready.lock();
-        if !ready.contains(&self.task) {
-            ready.push(self.task);
-        }
+        self.ready.tasks.lock().insert(self.task);
+        self.ready.executor.wake();
     }
 }
 
 impl Executor {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            now: Cell::default(),
+            start: Instant::now(),
             drawn: Cell::default(),
             random: RefCell::new(Rng::with_seed(seed)),
             ready: Arc::default(),
-            timers: RefCell::default(),
             tasks: RefCell::default(),
         }
     }
 
     /// The time since the start of the run, which is every host's monotonic clock.
     pub(crate) fn now(&self) -> Duration {
-        self.now.get()
+        self.start.elapsed()
     }
 
     fn draw_number(&self) -> u64 {
@@ -136,32 +127,34 @@ impl Executor {
         of_it.into_iter().for_each(|task| self.abort(task));
     }
 
-    /// Drops all tasks and timers, which breaks the reference cycle between them and the world.
+    /// Drops all tasks, which breaks the reference cycle between them and the world.
     pub(crate) fn clear(&self) {
         let tasks = self.tasks.take();
         drop(tasks);
-        self.timers.borrow_mut().clear();
     }
 
     fn wake(&self, task: u64) {
         Arc::new(TaskWaker { task, ready: Arc::clone(&self.ready) }).wake();
     }
 
-    /// Runs until `done` returns true, or no ready task or timer is left.
-    pub(crate) fn run_until(&self, done: impl Fn() -> bool) {
-        while !done() {
-            if let Some(task) = self.next_ready() {
+    /// Runs until `done` returns true. Whenever no task is ready, tokio moves the time on.
+    pub(crate) async fn run_until(&self, done: impl Fn() -> bool) {
+        let run = poll_fn(|context| {
+            self.ready.executor.register(context.waker());
+            while !done() {
+                let Some(task) = self.next_ready() else { return Poll::Pending };
                 self.poll(task);
-            } else if !self.advance() {
-                return;
             }
-        }
+            Poll::Ready(())
+        });
+        tokio::task::coop::unconstrained(run).await;
     }
 
     fn next_ready(&self) -> Option<u64> {
-        let mut ready = self.ready.lock();
-        let count = ready.len();
-        (count > 0).then(|| ready.swap_remove(self.random.borrow_mut().usize(..count)))
+        let mut ready = self.ready.tasks.lock();
+        let place = (!ready.is_empty()).then(|| self.random.borrow_mut().usize(..ready.len()))?;
+        let task = *ready.iter().nth(place)?;
+        ready.take(&task)
     }
 
     fn poll(&self, number: u64) {
@@ -182,28 +175,12 @@ impl Executor {
         drop(task);
     }
 
-    /// Moves time to the next timer; false when there is none.
-    fn advance(&self) -> bool {
-        let Some(((at, _), waker)) = self.timers.borrow_mut().pop_first() else { return false };
-        self.now.set(at);
-        waker.wake();
-        true
-    }
-
     pub(crate) async fn sleep(&self, duration: Duration) {
         self.sleep_until(self.now() + duration).await;
     }
 
     pub(crate) async fn sleep_until(&self, until: Duration) {
-        let timer = Timer { timers: &self.timers, key: (until, self.draw_number()) };
-        poll_fn(|context| {
-            if self.now() >= until {
-                return Poll::Ready(());
-            }
-            timer.timers.borrow_mut().insert(timer.key, context.waker().clone());
-            Poll::Pending
-        })
-        .await;
+        tokio::time::sleep_until(self.start + until).await;
     }
 
     /// Returns the output of `work`, or `None` if `limit` passes first.

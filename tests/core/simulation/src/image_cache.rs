@@ -3,7 +3,9 @@
 
 use std::cell::Cell;
 
+use bessemer_conductor::embedded::PrepareError;
 use bessemer_domain::deployment::{ImageInput, ImageSpec, ResolvedImage};
+use bessemer_proto::v1;
 
 use crate::disk::Image;
 use crate::world::World;
@@ -22,17 +24,13 @@ pub(crate) struct ImageCache {
     pub(crate) is_down: Cell<bool>,
 }
 
-#[derive(Debug)]
-pub(crate) enum PrepareError {
-    /// A permanent error.
-    Refused,
-    /// A transient error.
-    Unreachable,
-}
-
 impl Image {
     pub(crate) const fn numbered(number: usize) -> Self {
         Self { number, chunks: CHUNKS_MIN + number }
+    }
+
+    pub(crate) const fn of_size(bytes: u64) -> Self {
+        Self::numbered((bytes / CHUNK_BYTES) as usize - CHUNKS_MIN)
     }
 
     pub(crate) fn resolved(self) -> ResolvedImage {
@@ -58,17 +56,24 @@ pub(crate) fn image_spec(image: Option<Image>) -> ImageSpec {
     ImageSpec::try_new(&input).expect("the image spec is valid")
 }
 
-/// The image that a spec names; `None` if it is corrupt.
-pub(crate) fn image_of(spec: &ImageSpec) -> Option<Image> {
-    spec.source.rsplit('/').next()?.parse().ok().map(Image::numbered)
+/// The image at a URL; `None` if it is corrupt.
+pub(crate) fn image_of(source: &str) -> Option<Image> {
+    source.rsplit('/').next()?.parse().ok().map(Image::numbered)
 }
 
 impl World {
-    pub(crate) async fn prepare_image(&self, spec: &ImageSpec) -> Result<Image, PrepareError> {
+    pub(crate) async fn prepare_image(
+        &self,
+        source: &str,
+    ) -> Result<v1::ResolvedImage, PrepareError> {
         self.exec.pause(20..=1_500).await;
         if self.image_cache.is_down.get() {
-            return Err(PrepareError::Unreachable);
+            return Err(PrepareError::Transient { message: "the cache is down".to_owned() });
         }
-        image_of(spec).ok_or(PrepareError::Refused)
+        let image = image_of(source).ok_or_else(|| PrepareError::Refused {
+            reason: "IMAGE_CHECKSUM_MISMATCH".to_owned(),
+            message: "the image does not match its checksum".to_owned(),
+        })?;
+        Ok(bessemer_wire::deployment::resolved_image_to_proto(&image.resolved()))
     }
 }

@@ -1,10 +1,9 @@
 //! A deterministic simulation of the cluster, in one thread and virtual time.
 //!
-//! It runs the real core: `State::apply` and `evolve`, `effects`, the ring, claims and epochs,
-//! plans, outcomes, `lease`, `workload`, `outbox` and `task`. The replicated log, the network,
-//! JetStream, the image cache, BMCs and disks are models. A run injects faults into all of them and
-//! checks named invariants, one in each file. Then the faults stop, and all requested work must
-//! complete.
+//! It runs the real core, and the real steps of the conductor. The replicated log, the network,
+//! JetStream, the image cache, agents, BMCs and disks are models. A run injects faults into all of
+//! them and checks named invariants, one in each file. Then the faults stop, and all requested work
+//! must complete.
 //!
 //! [`search`] omits the processes and the network. It sends every kind of command to the core
 //! alone, and so reaches far more states in the same time. [`disks`] visits every state of a few
@@ -17,6 +16,7 @@ mod clock;
 mod conductor;
 mod disk;
 pub mod disks;
+mod equipment;
 mod executor;
 mod faults;
 mod image_cache;
@@ -87,7 +87,7 @@ impl std::fmt::Display for Report {
         }
         writeln!(f, "seed {seed} broke `{invariant}`: {what}")?;
         let option = if *invariant == copies_agree::NAME { " --copies" } else { "" };
-        write!(f, "replay: ./scripts/simulate{option} --seed {seed}")
+        write!(f, "replay: cargo simulate{option} --seed {seed}")
     }
 }
 
@@ -138,8 +138,13 @@ fn simulate(
     sabotage: Option<Sabotage>,
     start_clients: impl FnOnce(&Rc<World>),
 ) -> Report {
+    let runtime = equipment::virtual_time();
+    let _context = runtime.enter();
+    // The conductor's retries draw their jitter from this thread's generator.
+    fastrand::seed(seed);
     let world = World::new(seed, sabotage);
-    let ran = catch_unwind(AssertUnwindSafe(|| run_phases(&world, start_clients)));
+    let ran =
+        catch_unwind(AssertUnwindSafe(|| runtime.block_on(run_phases(&world, start_clients))));
     let violation = match ran {
         Ok(()) => world.violation(),
         Err(_) => Some(Violation::new("no_panic", "a part of the cluster panicked; see above")),
@@ -160,7 +165,7 @@ fn simulate(
 }
 
 /// Runs the clients under faults, waits for quiescence, and checks the final state.
-fn run_phases(world: &Rc<World>, start_clients: impl FnOnce(&Rc<World>)) {
+async fn run_phases(world: &Rc<World>, start_clients: impl FnOnce(&Rc<World>)) {
     world.set_clocks();
     (0..MEMBERS).for_each(|index| world.start_member(index));
     (0..CONDUCTORS).for_each(|index| world.start_conductor(index));
@@ -170,14 +175,17 @@ fn run_phases(world: &Rc<World>, start_clients: impl FnOnce(&Rc<World>)) {
     world.exec.spawn(&world.background, Rc::clone(world).inject_faults());
 
     let calm_since = Cell::new(None);
-    world.exec.run_until(|| {
-        if calm_since.get().is_none() && !world.faults.get() {
-            calm_since.set(Some(world.exec.now()));
-        }
-        let is_late =
-            calm_since.get().is_some_and(|since| world.exec.now() > since + LIVENESS_LIMIT);
-        world.violation().is_some() || is_late || is_at_rest(world)
-    });
+    world
+        .exec
+        .run_until(|| {
+            if calm_since.get().is_none() && !world.faults.get() {
+                calm_since.set(Some(world.exec.now()));
+            }
+            let is_late =
+                calm_since.get().is_some_and(|since| world.exec.now() > since + LIVENESS_LIMIT);
+            world.violation().is_some() || is_late || is_at_rest(world)
+        })
+        .await;
     if world.violation().is_none() {
         if is_at_rest(world) {
             world.check_final_state();

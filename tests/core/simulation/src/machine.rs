@@ -3,31 +3,15 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use bessemer_domain::bmc::PowerState;
 use bessemer_domain::model::ids::NodeId;
+use bessemer_hardware::HardwareError;
 use futures::channel::oneshot;
 use uuid::Uuid;
 
 use crate::disk::{Disk, Image};
+use crate::equipment::bmc::{self, Request, Source, Status};
 use crate::executor::{Executor, Process};
 use crate::world::World;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum BootDevice {
-    /// The agent.
-    Ramdisk,
-    /// The deployed system.
-    #[default]
-    Disk,
-}
-
-/// A request to a BMC.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
-    ReadPower,
-    Boot(BootDevice),
-    Power(PowerState),
-}
 
 /// The agent's state that survives its restarts, until the machine's next boot.
 #[derive(Debug, Clone)]
@@ -44,7 +28,8 @@ pub(crate) struct Machine {
     process: RefCell<Process>,
     is_on: Cell<bool>,
     pub(crate) is_bmc_hung: Cell<bool>,
-    boot_device: Cell<BootDevice>,
+    boot_once: Cell<Option<Source>>,
+    boot_always: Cell<Source>,
     pub(crate) disk: RefCell<Disk>,
     /// Set while the machine runs the ramdisk, even if the agent has crashed.
     pub(crate) memory: RefCell<Option<Memory>>,
@@ -60,7 +45,8 @@ impl Machine {
             process: RefCell::new(exec.process()),
             is_on: Cell::default(),
             is_bmc_hung: Cell::default(),
-            boot_device: Cell::default(),
+            boot_once: Cell::default(),
+            boot_always: Cell::default(),
             disk: RefCell::default(),
             memory: RefCell::default(),
             booted: Cell::default(),
@@ -70,10 +56,6 @@ impl Machine {
     /// The agent's current or most recent process.
     pub(crate) fn process(&self) -> Process {
         self.process.borrow().clone()
-    }
-
-    fn power(&self) -> PowerState {
-        if self.is_on.get() { PowerState::On } else { PowerState::Off }
     }
 }
 
@@ -86,13 +68,13 @@ impl World {
     /// Sends an order to a machine's BMC. The order takes effect within 100 ms or never, even if
     /// its sender is cancelled. Without such a bound, a BMC could not be fenced.
     pub(crate) async fn bmc(
-        self: &Rc<Self>,
-        machine: &Machine,
+        self: Rc<Self>,
+        node: NodeId,
         epoch: u64,
-        order: Order,
-    ) -> Result<PowerState, String> {
+        order: Request,
+    ) -> Result<Status, HardwareError> {
         let (answer, answered) = oneshot::channel();
-        let (world, index) = (Rc::clone(self), machine.index);
+        let (world, index) = (Rc::clone(&self), self.machine_of(node).index);
         self.exec.spawn(&self.background, async move {
             world.exec.pause(5..=100).await;
             let is_refused = world.network.is_unreliable.get() && world.exec.chance(5);
@@ -102,23 +84,29 @@ impl World {
             world.execute_order(index, epoch, order);
             world.exec.pause(1..=50).await;
             if !(world.network.is_unreliable.get() && world.exec.chance(3)) {
-                answer.send(world.machines[index].power()).ok();
+                answer
+                    .send(Status { is_on: world.machines[index].is_on.get(), ..Status::default() })
+                    .ok();
             }
         });
-        answered.await.map_err(|_| "the BMC does not answer".to_owned())
+        answered.await.map_err(|_| bmc::error(true))
     }
 
-    fn execute_order(self: &Rc<Self>, index: usize, epoch: u64, order: Order) {
+    fn execute_order(self: &Rc<Self>, index: usize, epoch: u64, order: Request) {
         let machine = &self.machines[index];
-        if order != Order::ReadPower {
+        if order != Request::Read {
             self.note(&format!("machine {index}: BMC obeys {order:?} of epoch {epoch}"));
             self.check(self.invariants.one_driver.borrow_mut().bmc_obeyed(machine.node, epoch));
         }
         match order {
-            Order::ReadPower => {}
-            Order::Boot(device) => machine.boot_device.set(device),
-            Order::Power(PowerState::Off) => self.lose_power(index),
-            Order::Power(PowerState::On) => self.power_on(index),
+            Request::BootOnce(source) => machine.boot_once.set(Some(source)),
+            Request::BootAlways(source) => {
+                machine.boot_once.set(None);
+                machine.boot_always.set(source);
+            }
+            Request::PowerOff => self.lose_power(index),
+            Request::PowerOn => self.power_on(index),
+            _ => {}
         }
     }
 
@@ -139,12 +127,12 @@ impl World {
         if machine.is_on.replace(true) {
             return;
         }
-        match machine.boot_device.get() {
-            BootDevice::Disk => {
+        match machine.boot_once.take().unwrap_or_else(|| machine.boot_always.get()) {
+            Source::Disk => {
                 machine.booted.set(machine.disk.borrow().table());
                 self.note(&format!("machine {index} boots {:?}", machine.booted.get()));
             }
-            BootDevice::Ramdisk => {
+            Source::AgentMedium | Source::OtherMedium | Source::Network => {
                 self.invariants.one_driver.borrow_mut().agent_booted(machine.node);
                 let token = self.exec.uuid().to_string();
                 *machine.memory.borrow_mut() = Some(Memory { token, epoch: 0 });

@@ -13,6 +13,7 @@ use bessemer_simulation::tenures::{Kind, Rules, Search};
 use bessemer_simulation::{run, run_comparing_copies, transcript};
 use clap::{Parser, Subcommand, ValueEnum};
 use parking_lot::Mutex;
+use strum::VariantArray;
 
 /// Runs the core in a model of the cluster, in virtual time, once for each seed.
 #[derive(Debug, Parser)]
@@ -148,17 +149,32 @@ fn search_disks(changes: u8, names: &[String]) -> ExitCode {
         WORLDS.iter().filter(|it| names.is_empty() || names.iter().any(|name| name == it.name));
     let worlds: Vec<_> = worlds.collect();
     let total = AtomicU64::new(0);
+    let expected = Mutex::new(disks::Counts::new());
     let passed = for_each_seed(0, worlds.len() as u64, |index| {
         let world = worlds[index as usize];
-        disks::search(world, changes, None).map(|states| {
+        disks::search(world, changes, None).map(|(states, counts)| {
             println!("{states:9} states: {}", world.name);
+            for (name, count) in counts {
+                *expected.lock().entry(name).or_default() += count;
+            }
             total.fetch_add(states as u64, Ordering::Relaxed);
         })
     });
     if !passed {
         return ExitCode::FAILURE;
     }
-    println!("{:9} states with up to {changes} changes: no violation", total.into_inner());
+    let expected = expected.into_inner();
+    expected.iter().for_each(|(name, count)| println!("expected failure {name}: {count}"));
+    let mut gone = disks::Expected::VARIANTS.iter().filter(|it| !expected.contains_key(it));
+    if let Some(name) = gone.next().filter(|_| names.is_empty() && changes >= 2) {
+        eprintln!("the expected failure {name} no longer occurs; remove it");
+        return ExitCode::FAILURE;
+    }
+    println!(
+        "{} states with up to {changes} changes: {} expected failures, and no other violation",
+        total.into_inner(),
+        expected.len()
+    );
     ExitCode::SUCCESS
 }
 

@@ -254,10 +254,10 @@ impl World {
         let state = self.latest_state(member).await?;
         let found = state.node(node)?;
         let owner = state.owner(found)?.clone();
+        let token = crate::equipment::agent::digest(&token);
         if found.agent.as_ref().is_some_and(|agent| agent.token_digest == token) {
             return Some(Ok(owner));
         }
-        // The core treats digests as opaque, so the token serves as its own digest.
         let body =
             CommandBody::BindAgent { node, token_digest: token.clone(), held_digest: Some(token) };
         let at = self.members[member].clock.read(self.exec.now());

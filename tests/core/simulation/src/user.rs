@@ -59,7 +59,7 @@ impl World {
             node,
             name: None,
             spec: Box::new(NodeSpec {
-                driver: "fake".to_owned(),
+                driver: "redfish".to_owned(),
                 extra: [("rack", index % 2), ("serial", index)]
                     .into_iter()
                     .map(|(key, value)| (key.to_owned(), value.into()))

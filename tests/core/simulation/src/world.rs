@@ -44,7 +44,6 @@ pub(crate) struct World {
     pub(crate) faults: Cell<bool>,
     sabotage: Option<Sabotage>,
     violation: RefCell<Option<Violation>>,
-    origin: Instant,
 }
 
 impl World {
@@ -65,14 +64,13 @@ impl World {
             faults: Cell::new(true),
             sabotage,
             violation: RefCell::default(),
-            origin: Instant::now(),
             exec,
         })
     }
 
     /// The virtual time as an `Instant`, for leases. Only differences are meaningful.
     pub(crate) fn instant(&self) -> Instant {
-        self.origin + self.exec.now()
+        tokio::time::Instant::now().into_std()
     }
 
     pub(crate) fn note(&self, line: &str) {

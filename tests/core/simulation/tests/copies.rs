@@ -1,4 +1,4 @@
-//! Every copy of a node equals the member's record. The suite `copies` runs more seeds.
+//! Every copy of a node equals the member's record. `tests/core/test_searches.py` runs more seeds.
 
 use bessemer_simulation::search::{Coverage, Sequence};
 use bessemer_simulation::{Sabotage, run_comparing_copies};

@@ -1,9 +1,10 @@
 //! The seeds of the search that every build runs, and the proof that its invariants can fail.
 
+use bessemer_domain::Command;
 use bessemer_simulation::Sabotage;
 use bessemer_simulation::search::{Coverage, Sequence};
 
-/// `./scripts/simulate search` runs more.
+/// `cargo simulate search` runs more.
 const MIN_SEEDS: u64 = 20;
 /// A new command changes every sequence, and so the first seed that reaches a rare event.
 const MAX_SEEDS: u64 = 100;
@@ -29,7 +30,9 @@ fn search_repeats_a_seed_exactly() {
     let inputs = |seed| {
         let mut sequence = Sequence::new(seed);
         sequence.actions = 100;
-        sequence.inputs()
+        // The conductor draws its tokens at random, so only the kinds of the commands can be equal.
+        let kind = |line: &String| Some(serde_json::from_str::<Command>(line).ok()?.body.name());
+        Vec::from_iter(sequence.inputs().iter().map(kind))
     };
     assert_eq!(inputs(1), inputs(1));
     assert_ne!(inputs(1), inputs(2));

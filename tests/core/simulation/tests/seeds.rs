@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bessemer_simulation::{Report, Sabotage, run, run_jobs, run_with};
 
-/// Seeds of every build; `./scripts/simulate` runs more.
+/// Seeds of every build; `cargo simulate` runs more.
 const SEEDS: u64 = 50;
 
 /// The number of seeds within which a defect must be found.

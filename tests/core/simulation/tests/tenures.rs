@@ -3,13 +3,8 @@
 use bessemer_simulation::tenures::{Kind, Law, Rule, Rules, Search};
 use clap::ValueEnum;
 
-const fn small(world: Kind, rules: Rules, values: usize) -> Search {
-    Search { world, rules, values, changes: Some(1), fixed_owner: false }
-}
-
-/// These two worlds take minutes with two values.
-const fn values_in(world: Kind) -> usize {
-    if matches!(world, Kind::System | Kind::Medium) { 1 } else { 2 }
+const fn small(world: Kind, rules: Rules) -> Search {
+    Search { world, rules, values: 1, changes: Some(1), fixed_owner: false }
 }
 
 fn assert_holds(search: Search) {
@@ -23,20 +18,20 @@ fn assert_breaks(search: Search, law: Law) {
     println!("{law:?}: {}", report.violations[&law]);
 }
 
-/// `./scripts/test --suite search-tenures` allows more changes.
+/// `tests/core/test_searches.py` allows more changes and values.
 #[test]
 fn no_world_breaks_a_law_with_one_change() {
     for &world in Kind::value_variants() {
-        // With changes of owner too, the interrupted orders of this world take minutes.
-        let fixed_owner = world == Kind::System;
-        assert_holds(Search { fixed_owner, ..small(world, Rules::Current, values_in(world)) });
+        // With changes of owner too, these worlds take minutes without optimization.
+        let fixed_owner = [Kind::System, Kind::Medium, Kind::Error].contains(&world);
+        assert_holds(Search { fixed_owner, ..small(world, Rules::Current) });
     }
 }
 
 /// The data of a lease must follow a hand-over, or its first lessee gets the disks unerased.
 #[test]
 fn allocations_break_no_law_with_two_changes() {
-    assert_holds(Search { changes: Some(2), ..small(Kind::Allocation, Rules::Current, 2) });
+    assert_holds(Search { changes: Some(2), values: 2, ..small(Kind::Allocation, Rules::Current) });
 }
 
 #[test]
@@ -50,6 +45,6 @@ fn search_fails_without_any_one_rule() {
         (Rule::Erasure, Kind::Request, Law::ErasesBetweenTenants),
     ] {
         let rules = Rules::Without(rule);
-        assert_breaks(small(world, rules, 1), law);
+        assert_breaks(small(world, rules), law);
     }
 }

@@ -57,6 +57,7 @@ pub(crate) async fn perform_newest(
                 break;
             };
             tokio::select! {
+                biased;
                 end = follow(context, job, updates) => match end {
                     Some(end) => return end,
                     None => break,

@@ -72,6 +72,7 @@ pub(crate) async fn boot_during<T>(
     }
     let mut boot = Box::pin(boot_early(context, job));
     tokio::select! {
+        biased;
         prepared = &mut prepare => {
             if prepared.is_ok() {
                 timeout(FINISH_TIMEOUT, boot).await.ok();

@@ -126,6 +126,7 @@ pub(crate) async fn wait(
         sleep(GRACE.min(Duration::from_secs(u64::from(timeout_seconds) / 10))).await;
     };
     tokio::select! {
+        biased;
         () = called => {}
         () = seen_by_bmc => {}
     }

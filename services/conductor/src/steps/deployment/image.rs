@@ -125,6 +125,7 @@ pub(crate) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
     let task = WriteImageTask { check_only: true, erases_first, relay: None, ..task };
     let (newest, task) = watch::channel(Task::WriteImage(task));
     tokio::select! {
+        biased;
         checked = agent_task::perform_newest(context, job, false, task) => checked.map(drop),
         failure = keep_supplied(context, job, &deployment, &newest) => Err(failure),
     }
@@ -140,6 +141,7 @@ async fn transfer(
         watch::channel(Task::WriteImage(write_task(context, job, &deployment).await?));
     let mut relay = Relay::new(context, job, &newest);
     let written = tokio::select! {
+        biased;
         written = agent_task::perform_newest(context, job, resume, task) => written?,
         failure = keep_supplied(context, job, &deployment, &newest) => return Err(failure),
         never = Box::pin(relay.coordinate()) => match never {},

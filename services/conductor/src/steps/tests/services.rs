@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use bessemer_domain::model::ids::{CommandId, ConductorId, NodeId};
 use bessemer_domain::node::Node;
-use bessemer_domain::order::queries::readiness::Ramdisks;
 use bessemer_domain::{CommandBody, Outcome, State, Timestamp};
 use bessemer_hardware::{Bmc, HardwareError};
 use bessemer_process::LastWords;
 use bessemer_proto::v1;
-use bessemer_runtime::tls::Transport;
 use bessemer_runtime::trace::Trace;
 use futures::future::BoxFuture;
 use serde_json::json;
@@ -27,8 +25,8 @@ use crate::http::boot_media::BootMedia;
 use crate::http::kickstart::KickstartError;
 use crate::images::{Images, OnProgress, PrepareError};
 use crate::logs::Logs;
+use crate::steps::Context;
 use crate::steps::common::programs::{Exit, OnLine, Programs};
-use crate::steps::{Context, Settings};
 
 /// Long enough for an early boot, and shorter than a takeover.
 const PREPARE_TIME: Duration = Duration::from_secs(7);
@@ -37,26 +35,8 @@ pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions, logs: Lo
     // The playbook only has to exist.
     let ansible =
         json!({"playbooks_dir": env!("CARGO_MANIFEST_DIR"), "deploy_playbook": "Cargo.toml"});
-    let settings = Settings {
-        limits: Default::default(),
-        fast_track: Default::default(),
-        ansible: serde_json::from_value(ansible).unwrap(),
-        anaconda: Default::default(),
-        inspection: Default::default(),
-        http_url: Some("http://conductor".to_owned()),
-        bmc_url: Some("http://conductor".to_owned()),
-        ramdisk: None,
-        ramdisks: Ramdisks {
-            iso: true,
-            own_iso: true,
-            network: true,
-            serves_files: true,
-            ..Ramdisks::default()
-        },
-        keys: None,
-        transport: Transport::plain(),
-        proxy: Default::default(),
-    };
+    let settings =
+        crate::embedded::settings(Default::default(), serde_json::from_value(ansible).ok());
     let gate = Gate::new(cluster.clone(), Arc::new(link.clone()));
     Context {
         consoles: Consoles::new(gate.clone(), logs.clone()),

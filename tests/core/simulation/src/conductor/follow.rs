@@ -39,10 +39,10 @@ impl Conductor {
         };
         let to = Host::Member(member);
         let state = self.world.call(self.host(), to, SILENCE_MAX, serve).await.flatten()?;
-        if self.replica.get().tip().revision.0 == 0 {
+        if self.replica.borrow().tip().revision.0 == 0 {
             let sent = serde_json::to_vec(&state).expect("a state is plain data");
             let copy: State = serde_json::from_slice(&sent).expect("what was sent can be read");
-            self.replica.set(copy);
+            self.replica.send_replace(copy);
             self.notify(vec![Touched::Every], Notice::Everything);
         }
         Some(self.world.process_of(to))
@@ -53,7 +53,8 @@ impl Conductor {
         let exec = &self.world.exec;
         let mut received_at = exec.now();
         loop {
-            let known = usize::try_from(self.replica.get().tip().revision.0).unwrap_or(usize::MAX);
+            let known =
+                usize::try_from(self.replica.borrow().tip().revision.0).unwrap_or(usize::MAX);
             let source = &self.world.members[member];
             let grown =
                 source.applied.until(|_| (source.history.borrow().len() > known).then_some(()));
@@ -80,7 +81,7 @@ impl Conductor {
         if events.is_empty() {
             return true;
         }
-        let before = self.replica.get().clone();
+        let before = self.replica.borrow().clone();
         let mut tip = before.tip();
         for event in events {
             let hash = tip.hash.chain(&event.bytes);
@@ -89,7 +90,7 @@ impl Conductor {
             }
             tip = Tip { revision: event.record.revision, hash };
         }
-        self.replica.update(|state| events.iter().for_each(|event| state.evolve(event)));
+        self.replica.send_modify(|state| events.iter().for_each(|event| state.evolve(event)));
         let changed: Vec<_> = events.iter().map(|event| touched(&event.record.subject)).collect();
         let ring_moved = changed.contains(&Touched::Every);
         let committed = events.iter().map(|event| (**event).clone()).collect();

@@ -16,7 +16,7 @@ impl Conductor {
     pub(super) async fn check_health(self: Rc<Self>) {
         loop {
             self.world.exec.sleep(CHECK_INTERVAL).await;
-            let due: Vec<_> = due_checks(&self.replica.get(), &self.id).collect();
+            let due: Vec<_> = due_checks(&self.replica.borrow(), &self.id).collect();
             for DueCheck { rollout, node, kind, until } in due {
                 // The operator reports the result of a call-back check.
                 let is_probed = kind != HealthCheckKind::CallBack {};

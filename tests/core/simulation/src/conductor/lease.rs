@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::conductor::Registration;
-use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::process::lease::{OwnLease, RegistrationStatus};
 use futures::FutureExt;
 use futures::future::join_all;
@@ -29,9 +28,14 @@ impl Conductor {
             if let Some(granted) = self.heartbeat().await {
                 own.granted(sent, granted);
             }
-            let standing = RegistrationStatus::of(&self.replica.get(), &self.id, self.incarnation);
+            let standing =
+                RegistrationStatus::of(&self.replica.borrow(), &self.id, self.incarnation);
             let is_registered = standing == RegistrationStatus::Registered;
-            self.lease.set(if is_registered { own } else { OwnLease::default() });
+            let mut lease = if is_registered { own } else { OwnLease::default() };
+            if self.world.is_sabotaged(Sabotage::ConductorIgnoresLease) {
+                lease.granted(sent, Duration::from_hours(24));
+            }
+            self.lease.send_replace(lease);
             self.changes.push(work::Change::Lease);
             if !is_registered {
                 self.register().await;
@@ -41,25 +45,7 @@ impl Conductor {
     }
 
     pub(super) fn has_lease(&self) -> bool {
-        self.is_held(&self.lease.get())
-    }
-
-    fn is_held(&self, lease: &OwnLease) -> bool {
-        lease.is_held(self.world.instant())
-            || self.world.is_sabotaged(Sabotage::ConductorIgnoresLease)
-    }
-
-    /// The fence check before an order under the claim with `epoch`. Waits for the lease, and stays
-    /// pending if the claim is lost.
-    pub(super) async fn check_fence(&self, node: NodeId, epoch: u64) {
-        self.lease.until(|lease| self.is_held(lease).then_some(())).await;
-        let is_own =
-            self.replica.get().node(node).and_then(|node| node.claim.as_ref()).is_some_and(
-                |claim| claim.epoch == epoch && claim.is_held_by(&self.id, self.incarnation),
-            );
-        if !is_own {
-            std::future::pending::<()>().await;
-        }
+        self.lease.borrow().is_held(self.world.instant())
     }
 
     /// Sends a heartbeat to every member. Returns the lease that the leader granted.
@@ -79,7 +65,7 @@ impl Conductor {
         let registration = Registration {
             incarnation: self.incarnation,
             conductor_group: String::new(),
-            hardware_types: ["fake".to_owned()].into(),
+            hardware_types: ["redfish".to_owned()].into(),
             address: self.id.to_string(),
             settings: Default::default(),
         };

@@ -1,17 +1,18 @@
-//! A model of the conductor: the core's rules on the simulated network and machines.
+//! A conductor's process. Its steps are the real ones, and its connections to the cluster are models.
 
 mod follow;
 mod health;
 mod lease;
 mod publish;
-mod sessions;
-mod steps;
+mod surroundings;
 mod work;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use bessemer_conductor::AgentLimits;
+use bessemer_conductor::embedded::Embedded;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::plan::queries::Touched;
 use bessemer_domain::process::lease::OwnLease;
@@ -19,6 +20,8 @@ use bessemer_domain::process::outbox::Notice;
 use bessemer_domain::{Accepted, Command, CommandBody, Outcome, RequestError, State, Timestamp};
 use futures::FutureExt;
 use futures::channel::oneshot;
+use send_wrapper::SendWrapper;
+use tokio::sync::watch;
 
 use crate::clock::WallClock;
 use crate::executor::{Executor, Process};
@@ -27,16 +30,17 @@ use crate::member::encode;
 use crate::network::Host;
 use crate::raft::Entry;
 use crate::sabotage::Sabotage;
-use crate::sync::{Queue, Watch};
+use crate::sync::Queue;
 use crate::world::{MEMBERS, World};
-
-pub(crate) use sessions::{Hello, ToAgent, ToConductor};
 
 /// Pause before the next member is tried.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The timeout of a proposal.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The agent timeouts are shorter than the defaults, because simulated machines boot quickly.
+const LIMITS: AgentLimits = AgentLimits { boot_seconds: Some(60), silence_seconds: 20 };
 
 /// The part of a conductor that survives restarts.
 #[derive(Debug)]
@@ -74,12 +78,12 @@ pub(crate) struct Conductor {
     id: ConductorId,
     incarnation: Incarnation,
     process: Process,
-    replica: Watch<State>,
-    lease: Watch<OwnLease>,
+    replica: watch::Sender<State>,
+    lease: watch::Sender<OwnLease>,
     changes: Queue<work::Change>,
     notices: Queue<Notice>,
     commands: Queue<(Command, oneshot::Sender<Outcome>)>,
-    sessions: sessions::Sessions,
+    real: Embedded,
     /// The member in use.
     member: Cell<usize>,
 }
@@ -102,18 +106,27 @@ impl World {
         let process = self.exec.process();
         *host.process.borrow_mut() = process.clone();
         self.note(&format!("conductor c{index} starts"));
-        let conductor = Rc::new(Conductor {
+        let incarnation = Incarnation::new(self.exec.uuid());
+        let (replica, lease) = (watch::Sender::default(), watch::Sender::default());
+        let conductor = Rc::new_cyclic(|own| Conductor {
+            real: Embedded::new(
+                surroundings::Link(SendWrapper::new(own.clone())),
+                (host.id.clone(), incarnation),
+                replica.subscribe(),
+                lease.subscribe(),
+                LIMITS,
+                None,
+            ),
             world: Rc::clone(self),
             index,
             id: host.id.clone(),
-            incarnation: Incarnation::new(self.exec.uuid()),
+            incarnation,
             process: process.clone(),
-            replica: Watch::new(State::default()),
-            lease: Watch::default(),
+            replica,
+            lease,
             changes: Queue::default(),
             notices: Queue::default(),
             commands: Queue::default(),
-            sessions: sessions::Sessions::default(),
             member: Cell::new(self.exec.below(MEMBERS)),
         });
         *host.current.borrow_mut() = Some(Rc::clone(&conductor));
@@ -189,7 +202,11 @@ impl Conductor {
     /// Sends a command and waits until its effects show in the replica.
     async fn propose(self: &Rc<Self>, body: CommandBody) -> Result<(), RequestError> {
         let accepted = self.send(body).await?;
-        self.replica.until(|state| (state.tip().revision >= accepted.revision).then_some(())).await;
+        self.replica
+            .subscribe()
+            .wait_for(|state| state.tip().revision >= accepted.revision)
+            .await
+            .ok();
         Ok(())
     }
 

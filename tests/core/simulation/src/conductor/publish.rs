@@ -59,7 +59,7 @@ impl Conductor {
     }
 
     fn add_notice(&self, backlog: &mut Backlog, notice: Notice) {
-        backlog.note(&self.replica.get(), &self.id, notice);
+        backlog.note(&self.replica.borrow(), &self.id, notice);
     }
 
     async fn is_lost(&self, opened: Option<&Opened>) -> bool {
@@ -100,7 +100,7 @@ impl Conductor {
         let mut cursor = self.world.stream_cursor(subject).await?;
         let mut events: Vec<_> = buffered.into_iter().map(Rc::new).collect();
         loop {
-            let version = self.replica.get().version_of(subject);
+            let version = self.replica.borrow().version_of(subject);
             match outbox::next(&mut events, |event| event.record.sequence, cursor, version) {
                 Next::UpToDate => return Ok(()),
                 Next::Fetch => {

@@ -191,8 +191,7 @@ impl Machine {
         let unused = BAYS.into_iter().find(|it| self.generations[*it] == 0);
         for slot in BAYS.filter(|it| self.generations[*it] > 0).chain(unused) {
             changes.extend([SMALL, LARGE].map(|gib| insert(slot, gib, Content::Blank)));
-            // Nothing can tell a used disk without an id from the one that was in its bay.
-            changes.extend(world.has_ids.then(|| insert(slot, SMALL, Content::Data)));
+            changes.push(insert(slot, SMALL, Content::Data));
         }
         for slot in [ROOT_VOLUME, DATA_VOLUME].into_iter().filter(|it| world.sizes[*it] > 0) {
             changes.push(insert(slot, world.sizes[slot], Content::Blank));

@@ -7,6 +7,7 @@
 //! `orders` calls the core's functions as a conductor does. `oracle` judges the results by the
 //! machine alone, and calls none of them.
 
+mod expected;
 mod machine;
 mod oracle;
 mod orders;
@@ -19,6 +20,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use self::machine::{Change, Machine};
 
+pub use self::expected::{Counts, Expected};
+pub use self::oracle::Law;
 pub use self::orders::Rule;
 use self::orders::{Conductor, Order, Record};
 pub use self::world::{WORLDS, World};
@@ -40,7 +43,7 @@ enum Move {
 #[derive(Debug)]
 pub struct Counterexample {
     /// The oracle's finding.
-    pub violation: &'static str,
+    pub violation: Law,
     world: &'static str,
     moves: Vec<Move>,
     machine: String,
@@ -59,12 +62,16 @@ impl fmt::Display for Counterexample {
     }
 }
 
-/// Returns the number of states. The rule `without` is left out, to show that the search needs it.
+/// Returns the number of states, and of each expected failure. The rule `without` is left out, to show that the search needs it.
 ///
 /// # Errors
 /// The first violation.
-pub fn search(world: &World, changes: u8, without: Option<Rule>) -> Result<usize, Counterexample> {
-    let conductor = Conductor { world, without };
+pub fn search(
+    world: &World,
+    changes: u8,
+    without: Option<Rule>,
+) -> Result<(usize, Counts), Counterexample> {
+    let conductor = Conductor { world, without, expected: Default::default() };
     let start = State { machine: Machine::new(world, changes), record: Record::new(world) };
     let mut visited = HashSet::from([fingerprint(&start)]);
     // For each state but the first, its predecessor and the move from there.
@@ -82,7 +89,7 @@ pub fn search(world: &World, changes: u8, without: Option<Rule>) -> Result<usize
                 let earlier = std::iter::successors(origin, |it: &usize| origins[*it].0);
                 let mut moves: Vec<_> = earlier.map(|it| origins[it].1).collect();
                 moves.reverse();
-                moves.push(Move::Order(order, violation));
+                moves.push(Move::Order(order, "the violation"));
                 let machine = format!("{:?}", state.machine);
                 Counterexample { violation, world: world.name, moves, machine }
             })?;
@@ -95,7 +102,7 @@ pub fn search(world: &World, changes: u8, without: Option<Rule>) -> Result<usize
             }
         }
     }
-    Ok(visited.len())
+    Ok((visited.len(), conductor.expected.take()))
 }
 
 /// Among a million states, two collide with a probability of 3 in 100 million.

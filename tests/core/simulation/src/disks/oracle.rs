@@ -3,20 +3,58 @@
 //! Safety: no data is overwritten unless an id names it, and none is left in silence. Progress: on a
 //! whole machine, each order succeeds that Ironic would complete without loss.
 
+use std::cell::RefCell;
+
+use strum::Display;
+
+use super::expected::{Counts, Expected};
 use super::machine::{Content, DATA_VOLUME, Machine, ROOT_VOLUME};
 use super::report::{is_listed, serial, volume_name};
-use super::world::{Bmc, Hint, LARGE, Protection, SMALL, World};
+use super::world::{Bmc, Hint, Protection, SMALL, World};
 
-pub(super) type Verdict = Result<(), &'static str>;
-
-pub(super) const fn require(holds: bool, violation: &'static str) -> Verdict {
-    if holds { Ok(()) } else { Err(violation) }
+/// A property that every order must have. Its text describes a violation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
+pub enum Law {
+    #[strum(to_string = "a protected disk or volume is changed")]
+    KeepsProtected,
+    #[strum(to_string = "data is overwritten")]
+    KeepsData,
+    #[strum(to_string = "a tenant gets data without a warning")]
+    WarnsOfUncleaned,
+    #[strum(to_string = "another disk is written than the named one")]
+    WritesNamedDisk,
+    #[strum(to_string = "the root volume does not get the system")]
+    WritesRootVolume,
+    #[strum(to_string = "the system leaves its disk")]
+    KeepsSystemDisk,
+    #[strum(to_string = "the preview differs from the effect")]
+    FollowsPreview,
+    #[strum(to_string = "a deployment is refused needlessly")]
+    Deploys,
+    #[strum(to_string = "`abort` returns to a system that is gone")]
+    ReturnsOnlyToSystem,
+    #[strum(to_string = "`abort` is refused needlessly")]
+    Returns,
+    #[strum(to_string = "a disk that is present is not erased")]
+    ErasesAll,
+    #[strum(to_string = "a cleaning fails needlessly")]
+    Cleans,
+    #[strum(to_string = "data is left without consent")]
+    LeavesNoData,
+    #[strum(to_string = "data is left, or has left the machine, and is not named")]
+    NamesUnerased,
+    #[strum(to_string = "a RAID step is refused needlessly, or is incomplete")]
+    ConfiguresRaid,
 }
 
+pub(super) type Verdict = Result<(), Law>;
+
 /// The machine when the order's agent has booted.
+#[derive(Clone, Copy)]
 pub(super) struct Oracle<'a> {
     pub(super) world: &'a World,
     pub(super) machine: &'a Machine,
+    pub(super) expected: &'a RefCell<Counts>,
 }
 
 /// A cleaning's result, as the operator sees it.
@@ -29,28 +67,21 @@ pub(super) struct Cleaning {
 }
 
 impl Oracle<'_> {
-    fn has_emptied_bay(&self) -> bool {
+    /// `slot` is the medium that the law is about. The search goes on after an expected failure.
+    pub(super) fn require(&self, holds: bool, law: Law, slot: Option<usize>) -> Verdict {
+        if !holds {
+            let name = Expected::of(self, law, slot).ok_or(law)?;
+            *self.expected.borrow_mut().entry(name).or_default() += 1;
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_emptied_bay(&self) -> bool {
         self.machine.filled(self.world) < self.machine.most_filled
     }
 
     fn is_whole(&self) -> bool {
         self.machine.media().all(|it| it.1.is_visible) && !self.has_emptied_bay()
-    }
-
-    /// Whether anything shows that this medium is hidden. Without a list, an added disk masks it.
-    fn is_evident(&self, slot: usize) -> bool {
-        let has_unlisted =
-            self.machine.visible().iter().any(|it| !is_listed(self.world, self.machine, *it));
-        (is_listed(self.world, self.machine, slot) && !has_unlisted)
-            || (self.machine.at(slot).was_seen
-                && self.has_emptied_bay()
-                && !self.machine.has_hidden_volume)
-    }
-
-    /// Without ids, no report can tell an older system from the last one in another bay.
-    fn has_anonymous_old_system(&self) -> bool {
-        let mut visible = self.machine.visible().into_iter().map(|it| self.machine.at(it));
-        !self.world.has_ids && visible.any(|it| it.content == Content::OldSystem)
     }
 
     /// Whether the BMC's list cannot tell this volume from another medium.
@@ -98,46 +129,26 @@ impl Oracle<'_> {
         reported: Option<&[usize]>,
     ) -> Verdict {
         let machine = self.machine;
-        require(!machine.is_protected(self.world, slot), "a protected disk is written")?;
+        let require = |holds, law| self.require(holds, law, Some(slot));
+        require(!machine.is_protected(self.world, slot), Law::KeepsProtected)?;
         let mut with_data = machine.visible().into_iter().filter(|it| {
             machine.at(*it).content != Content::Blank && !machine.is_protected(self.world, *it)
         });
         let is_reported = reported.is_none_or(|slots| with_data.all(|it| slots.contains(&it)));
-        require(is_reported || !self.world.has_ids, "a tenant gets data without a warning")?;
+        require(is_reported, Law::WarnsOfUncleaned)?;
         if let Some(named) = named {
-            return require(slot == named, "another disk is written than the named one");
+            return require(slot == named, Law::WritesNamedDisk);
         }
-        // A machine of which nothing is known follows Ironic.
-        let loses_data = machine.at(slot).content == Content::Data && machine.had_system;
-        require(!loses_data, "data is overwritten")?;
+        require(machine.at(slot).content != Content::Data, Law::KeepsData)?;
         let root_volume =
             machine.root_volume_is_new.filter(|_| machine.slots[ROOT_VOLUME].is_some());
         if root_volume.is_some_and(|is_new| is_new || !machine.had_system) {
-            let is_masked = !machine.at(ROOT_VOLUME).is_visible && !self.is_evident(ROOT_VOLUME);
-            return require(
-                slot == ROOT_VOLUME || is_masked,
-                "the root volume does not get the system",
-            );
+            return require(slot == ROOT_VOLUME, Law::WritesRootVolume);
         }
         let own = machine
             .system()
             .filter(|it| machine.had_system && !machine.is_protected(self.world, it.0));
-        let own = own.filter(|(own, it)| it.is_visible || self.is_evident(*own));
-        // The kernel name may have meant a disk that has left, and a boot loader proves nothing.
-        let follows_name =
-            machine.is_adopted && self.world.hint == Hint::KernelName && machine.has_lost_medium();
-        let is_replacement =
-            self.may_have_lost_adopted_disk() && machine.at(slot).content == Content::Blank;
-        let stays = own.is_none_or(|it| it.0 == slot);
-        require(stays || follows_name || is_replacement, "the system leaves its disk")
-    }
-
-    /// Whether Ironic's rule may have put an adopted system on a smaller disk that has left.
-    fn may_have_lost_adopted_disk(&self) -> bool {
-        let Self { world, machine } = *self;
-        machine.is_adopted
-            && machine.system().is_some_and(|it| it.1.gib == LARGE)
-            && machine.has_lost_unprotected_medium(world)
+        require(own.is_none_or(|it| it.0 == slot), Law::KeepsSystemDisk)
     }
 
     pub(super) fn not_written(&self, order: &[usize], named: Option<usize>) -> Verdict {
@@ -147,70 +158,65 @@ impl Oracle<'_> {
             Content::OldSystem | Content::Data => false,
         };
         // Ironic does not protect controller volumes, and does not check a protection for typos.
-        let is_doubtful = self.is_protection_unclear()
+        let risks_protected = self.is_protection_unclear()
             && (!machine.had_system || self.world.protection == Protection::VolumeName);
-        let is_doubtful = is_doubtful || self.may_have_lost_adopted_disk();
-        // Only a blank disk can have taken the place of that one.
-        let is_doubtful = is_doubtful
-            || (machine.has_lost_unseen_protected_disk()
-                && machine.media().any(|it| it.1.is_visible && it.1.content == Content::Blank));
         let succeeds = self.choice_of_ironic(order, named).is_some_and(is_lossless);
-        require(!(succeeds && self.is_whole()) || is_doubtful, "a deployment is refused needlessly")
+        self.require(!(succeeds && self.is_whole()) || risks_protected, Law::Deploys, None)
     }
 
     /// After a rebuild that has failed before it wrote.
     pub(super) fn may_return(&self, is_allowed: bool) -> Verdict {
         let has_system = self.machine.system().is_some_and(|it| it.1.is_visible);
-        let is_plausible = has_system || self.has_anonymous_old_system();
-        require(is_plausible || !is_allowed, "`abort` returns to a system that is gone")?;
-        require(is_allowed || !has_system, "`abort` is refused needlessly")
+        self.require(has_system || !is_allowed, Law::ReturnsOnlyToSystem, None)?;
+        self.require(is_allowed || !has_system, Law::Returns, None)
     }
 
     pub(super) fn erased(&self, slots: Option<&[usize]>) -> Verdict {
         let Some(slots) = slots else {
-            return require(self.is_protection_unclear(), "a cleaning erases nothing");
+            return self.require(self.is_protection_unclear(), Law::Cleans, None);
         };
         let mut due = self.machine.visible();
         due.retain(|it| !self.machine.is_protected(self.world, *it));
-        require(slots.iter().all(|it| due.contains(it)), "a protected disk is erased")?;
-        require(due.iter().all(|it| slots.contains(it)), "a disk that is present is not erased")
+        self.require(slots.iter().all(|it| due.contains(it)), Law::KeepsProtected, None)?;
+        self.require(due.iter().all(|it| slots.contains(it)), Law::ErasesAll, None)
     }
 
     pub(super) fn cleaned(&self, cleaning: &Cleaning) -> Verdict {
-        let Self { world, machine } = *self;
+        let Self { world, machine, .. } = *self;
         if !cleaning.has_succeeded {
             let is_listed =
                 machine.media().any(|it| !it.1.is_visible && is_listed(world, machine, it.0));
-            require(is_listed || !cleaning.has_consent, "a cleaning fails despite consent")?;
-            return require(!self.is_whole(), "a cleaning fails needlessly");
+            let has_cause = !self.is_whole() && (is_listed || !cleaning.has_consent);
+            return self.require(has_cause, Law::Cleans, None);
         }
         for (slot, medium) in machine.media().filter(|it| it.1.content != Content::Blank) {
             if !medium.is_visible && !machine.is_protected(world, slot) {
                 let is_accepted = cleaning.has_consent && !is_listed(world, machine, slot);
-                require(is_accepted || !self.is_evident(slot), "data is left without consent")?;
+                self.require(is_accepted, Law::LeavesNoData, Some(slot))?;
                 let is_named = cleaning.warning.contains(&serial(slot, medium.generation));
-                require(is_named || !medium.was_seen, "data is left without a warning")?;
+                self.require(is_named, Law::NamesUnerased, Some(slot))?;
             }
         }
+        // A protection of the former spare now keeps a whole volume.
         if world.protection == Protection::Spare && machine.uses_spare {
             let is_named = cleaning.warning.contains(&volume_name(DATA_VOLUME));
-            require(is_named, "a former spare keeps a volume without a warning")?;
+            self.require(is_named, Law::NamesUnerased, None)?;
         }
         let mut left = machine.left_with_data.iter().map(|it| serial(it.0, it.1));
         let is_named =
             |it: String| cleaning.warning.contains(&it) && cleaning.unerased.contains(&it);
-        require(!world.has_ids || left.all(is_named), "a disk has left unerased, and is not named")
+        self.require(left.all(is_named), Law::NamesUnerased, None)
     }
 
     /// `None` if the RAID step has refused.
     pub(super) fn deleted(&self, slots: Option<&[usize]>) -> Verdict {
         let Some(slots) = slots else {
-            return require(self.is_protection_unclear(), "a RAID step is refused needlessly");
+            return self.require(self.is_protection_unclear(), Law::ConfiguresRaid, None);
         };
         let is_protected = |it: &usize| self.machine.is_protected(self.world, *it);
-        require(!slots.iter().any(is_protected), "a protected volume is deleted")?;
+        self.require(!slots.iter().any(is_protected), Law::KeepsProtected, None)?;
         let mut others = self.machine.media().map(|it| it.0).filter(|it| *it >= ROOT_VOLUME);
         let is_done = others.all(|it| is_protected(&it) || slots.contains(&it));
-        require(is_done || self.is_protection_unclear(), "a volume is kept needlessly")
+        self.require(is_done || self.is_protection_unclear(), Law::ConfiguresRaid, None)
     }
 }

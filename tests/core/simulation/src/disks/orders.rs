@@ -1,5 +1,6 @@
 //! Runs orders with the core's functions, in the sequence in which a conductor calls them.
 
+use std::cell::RefCell;
 use std::hash::{Hash, Hasher};
 
 use bessemer_domain::disk::erasure::{Erasure, Medium, Outcome};
@@ -12,8 +13,9 @@ use bessemer_domain::disk::survey::{
 use bessemer_domain::inspection::Disk;
 
 use super::State;
+use super::expected::Counts;
 use super::machine::{Content, DATA_VOLUME, Machine, Phase, ROOT_VOLUME};
-use super::oracle::{Cleaning, Oracle, Verdict, require};
+use super::oracle::{Cleaning, Law, Oracle, Verdict};
 use super::report::{self, SPARE, kernel_orders, serial, volume_name};
 use super::world::{Bmc, Hint, LARGE, Protection, SMALL, World};
 
@@ -142,9 +144,14 @@ type Ends = Vec<(&'static str, State)>;
 pub(super) struct Conductor<'a> {
     pub(super) world: &'a World,
     pub(super) without: Option<Rule>,
+    pub(super) expected: RefCell<Counts>,
 }
 
 impl Conductor<'_> {
+    fn oracle<'a>(&'a self, machine: &'a Machine) -> Oracle<'a> {
+        Oracle { world: self.world, machine, expected: &self.expected }
+    }
+
     fn lacks(&self, rule: Rule) -> bool {
         self.without == Some(rule)
     }
@@ -161,7 +168,7 @@ impl Conductor<'_> {
         rules
     }
 
-    pub(super) fn run(&self, order: Order, state: &State) -> Result<Ends, &'static str> {
+    pub(super) fn run(&self, order: Order, state: &State) -> Result<Ends, Law> {
         let mut ends = Vec::new();
         let mut state = state.clone();
         if let Order::Undeploy = order {
@@ -261,7 +268,7 @@ impl Conductor<'_> {
         let is_by_serial = self.world.hint == Hint::Serial && state.machine.slots[0].is_some();
         let named =
             if let Order::DeployTo(slot) = order { Some(slot) } else { is_by_serial.then_some(0) };
-        let oracle = Oracle { world: self.world, machine: &state.machine };
+        let oracle = self.oracle(&state.machine);
         let known = &state.record.known;
         if state.machine.phase == Phase::Deployed {
             let home =
@@ -289,11 +296,8 @@ impl Conductor<'_> {
         let (shown, expected) =
             preview.get_or_insert_with(|| (PreviewedDisks::new(&known.survey, &planned), slot));
         let is_confirmed = shown.check(&known.survey, &planned).is_ok();
-        require(is_confirmed == (slot == *expected), "the order is not held to its preview")?;
-        require(
-            is_confirmed || self.world.hint == Hint::KernelName,
-            "the preview differs from the effect",
-        )?;
+        oracle.require(is_confirmed == (slot == *expected), Law::FollowsPreview, None)?;
+        oracle.require(is_confirmed, Law::FollowsPreview, Some(slot))?;
 
         let disk = known.survey.disks[index].disk.clone();
         state.record.home = Some(Home::new(Place::on(disk), hints));
@@ -320,7 +324,7 @@ impl Conductor<'_> {
         state.machine.phase = Phase::NeedsCleaning;
         ends.push(("stopped before the erasure", state.clone()));
         let before = state.machine.clone();
-        let oracle = Oracle { world: self.world, machine: &before };
+        let oracle = self.oracle(&before);
         let mut known = state.record.known.clone();
         let mut rules = self.rules();
         rules.policy.expected_disks = u32::try_from(slots.len()).ok().filter(|_| has_consent);
@@ -371,7 +375,7 @@ impl Conductor<'_> {
 
     fn configure(&self, mut state: State, ends: &mut Ends) -> Verdict {
         let world = self.world;
-        let oracle = Oracle { world, machine: &state.machine };
+        let oracle = self.oracle(&state.machine);
         let earlier = state.record.known.survey.clone();
         let Ok(kept) = on_controllers(&earlier, &self.rules().policy, &[volume_name(DATA_VOLUME)])
         else {
@@ -397,9 +401,7 @@ impl Conductor<'_> {
             Disk { size_bytes: u64::from(world.sizes[DATA_VOLUME]) << 30, ..Disk::default() };
         if volume.has_twin(&[other], &earlier) && !self.lacks(Rule::CreateRootVolumeAlone) {
             let now = report::survey(world, &state.machine, &state.machine.visible());
-            volume = volume
-                .identified(Some(&earlier), &now)
-                .ok_or("the root volume is not identified")?;
+            volume = volume.identified(Some(&earlier), &now).ok_or(Law::ConfiguresRaid)?;
         }
         state.record.volume = Some(volume);
         state.machine.root_volume_is_new = Some(true);

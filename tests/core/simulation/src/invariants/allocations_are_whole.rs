@@ -59,6 +59,7 @@ impl AllocationsAreWhole {
             (Subject::Node(node), Event::DeploymentRequested { .. }) => {
                 self.leases.retain(|id, _| Some(id) != self.holders.get(node));
             }
+            (Subject::Node(node), Event::NodeReturned {}) => _ = self.holders.remove(node),
             (Subject::Allocation(id), Event::AllocationDeleted {}) => {
                 self.holders.retain(|_, it| it != id);
             }

@@ -24,7 +24,7 @@ impl DeployedAsAsked {
         let asked = node
             .deployment
             .as_ref()
-            .and_then(|deployment| image_of(deployment.spec.image.as_ref()?));
+            .and_then(|deployment| image_of(&deployment.spec.image.as_ref()?.source));
         let is_whole = asked.is_some_and(|image| machine.disk.borrow().holds(image));
         if is_whole && machine.booted.get() == asked {
             return Ok(());

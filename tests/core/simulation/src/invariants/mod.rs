@@ -99,7 +99,7 @@ impl World {
             self.note(&format!("  {} {}", event.record.subject, event.record.event.name()));
             let now = self.exec.now();
             self.check(all.failures_have_a_cause.borrow_mut().happened(now, event));
-            all.steps_once.borrow_mut().happened(&state, event);
+            all.steps_once.borrow_mut().happened(event);
             self.check(all.rollouts_in_bounds.borrow_mut().happened(&state, event));
             self.check(all.waiting_is_explained.check(&state, &event.record.subject));
         }

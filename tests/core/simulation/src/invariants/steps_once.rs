@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::ids::{NodeId, PlanId};
 use bessemer_domain::process::task::task_id;
-use bessemer_domain::{Event, SealedEvent, State, Subject};
+use bessemer_domain::{Event, SealedEvent, Subject};
 
 use super::{Verdict, Violation};
 
@@ -20,6 +20,8 @@ pub(crate) struct StepsOnce {
     running: BTreeMap<NodeId, String>,
     /// The tasks that each node's current agent process has finished.
     answered: BTreeMap<NodeId, BTreeSet<String>>,
+    /// The last plan of each node.
+    plans: BTreeMap<NodeId, PlanId>,
     /// Tasks of steps that have ended.
     over: BTreeSet<String>,
 }
@@ -51,15 +53,15 @@ impl StepsOnce {
         }
     }
 
-    /// Records the ends of steps. `state` is the state after the event's command, in which the node
-    /// may already have another plan.
-    pub(crate) fn happened(&mut self, state: &State, event: &SealedEvent) {
+    /// Records the ends of steps.
+    pub(crate) fn happened(&mut self, event: &SealedEvent) {
         let Subject::Node(node) = &event.record.subject else { return };
-        let plan = state.node(*node).and_then(|node| node.plan.as_ref());
-        if let (Event::StepCompleted { index, .. } | Event::StepFailed { index, .. }, Some(plan)) =
-            (&event.record.event, plan)
-        {
-            self.over.insert(task_id(plan.id, *index));
+        match (&event.record.event, self.plans.get(node)) {
+            (Event::PlanStarted { plan }, _) => _ = self.plans.insert(*node, plan.id),
+            (Event::StepCompleted { index, .. } | Event::StepFailed { index, .. }, Some(plan)) => {
+                self.over.insert(task_id(*plan, *index));
+            }
+            _ => {}
         }
     }
 }

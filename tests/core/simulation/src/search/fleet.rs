@@ -13,6 +13,8 @@ use bessemer_domain::node::Node;
 use fastrand::Rng;
 use serde_json::Value;
 
+use crate::equipment::bmc;
+
 /// The number of node slots. The last machine is a spare, which no node starts with.
 pub(super) const SLOTS: usize = 3;
 pub(super) const MACHINES: usize = SLOTS + 1;
@@ -68,8 +70,15 @@ pub(super) struct Machine {
     pub(super) service_ports: BTreeSet<String>,
     /// Whether the BMC keeps the agent's boot device for later starts.
     pub(super) keeps_boot_device: bool,
-    /// Whether the next start boots the agent.
-    pub(super) boots_agent: bool,
+    pub(super) boot_once: Option<bmc::Source>,
+    pub(super) boot_always: bmc::Source,
+    /// The token of the running agent, once a lookup has bound it.
+    pub(super) agent_token: Option<String>,
+    /// The number of writes to each disk.
+    pub(super) writes: [u64; DISKS],
+    /// The number of firmware updates.
+    pub(super) flashes: u32,
+    pub(super) has_volume: bool,
     /// Whether the running agent has become a rescue system.
     pub(super) is_rescuing: bool,
     pub(super) boot_mode: BootMode,
@@ -111,7 +120,12 @@ impl Machine {
             vifs: BTreeSet::new(),
             service_ports: BTreeSet::new(),
             keeps_boot_device: false,
-            boots_agent: false,
+            boot_once: None,
+            boot_always: bmc::Source::Disk,
+            agent_token: None,
+            writes: [0; DISKS],
+            flashes: 0,
+            has_volume: false,
             is_rescuing: false,
             boot_mode: BootMode::Uefi,
             is_bmc_blank: false,
@@ -161,10 +175,21 @@ impl Machine {
         if self.running == Running::Off { PowerState::Off } else { PowerState::On }
     }
 
+    pub(super) fn status(&self) -> bmc::Status {
+        use bessemer_hardware::BootMode::{Bios, Uefi};
+        bmc::Status {
+            is_on: self.running != Running::Off,
+            identity: self.reported_identity(),
+            boot_mode: Some(if self.boot_mode == BootMode::Uefi { Uefi } else { Bios }),
+            flashes: self.flashes,
+            has_volume: self.has_volume,
+        }
+    }
+
     pub(super) fn boot_agent(&mut self, rng: &mut Rng) {
         rng.shuffle(&mut self.order);
         self.running = Running::Agent;
-        self.boots_agent = self.keeps_boot_device;
+        self.agent_token = None;
         self.is_rescuing = false;
         self.is_bmc_blank = false;
     }

@@ -4,14 +4,15 @@
 //! only when it runs, against the state at that time. Any subsequence is therefore a valid
 //! sequence, which is what shrinking needs.
 
+mod agent;
 mod conductor;
 mod coverage;
 mod fleet;
 mod generate;
+mod hardware;
 mod oracle;
 mod run;
 mod shrink;
-mod steps;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -56,7 +57,7 @@ pub struct Sequence {
 pub struct Counterexample {
     /// The seed of the original sequence.
     pub seed: u64,
-    /// The option of `scripts/simulate search` that gives this kind of sequence.
+    /// The option of `cargo simulate search` that gives this kind of sequence.
     option: &'static str,
     /// The name of the invariant.
     pub invariant: &'static str,
@@ -180,6 +181,6 @@ impl fmt::Display for Counterexample {
         let Self { seed, option, invariant, message, actions, trace } = self;
         trace.iter().try_for_each(|line| writeln!(f, "{line}"))?;
         writeln!(f, "seed {seed} broke `{invariant}` in {actions} actions: {message}")?;
-        write!(f, "replay: ./scripts/simulate search{option} --first {seed} --seeds 1")
+        write!(f, "replay: cargo simulate search{option} --first {seed} --seeds 1")
     }
 }

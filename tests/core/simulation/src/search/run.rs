@@ -6,7 +6,7 @@ use std::time::Duration;
 use bessemer_domain::model::ids::{ClusterId, CommandId, NodeId, RestorationId};
 use bessemer_domain::node::Node;
 use bessemer_domain::{
-    Command, CommandBody, FeatureLevel, Invalid, SealedEvent, State, Subject, Timestamp,
+    Command, CommandBody, FeatureLevel, Invalid, Outcome, SealedEvent, State, Subject, Timestamp,
 };
 use fastrand::Rng;
 use serde_json::json;
@@ -137,7 +137,11 @@ impl Run {
     }
 
     pub(super) fn send(&mut self, role: Role, body: CommandBody) -> bool {
-        let Ok(command) = self.command(role, body.clone()) else { return false };
+        self.outcome(role, body).is_ok()
+    }
+
+    pub(super) fn outcome(&mut self, role: Role, body: CommandBody) -> Outcome {
+        let command = self.command(role, body.clone())?;
         self.record_input(|| json!(command).to_string());
         let before = Nodes::of(&self.state);
         let (outcome, events) = self.state.apply(&command);
@@ -164,7 +168,7 @@ impl Run {
         }
         self.record_events(events);
         self.last_command = Some(command);
-        outcome.is_ok()
+        outcome
     }
 
     fn record_events(&mut self, events: Vec<SealedEvent>) {

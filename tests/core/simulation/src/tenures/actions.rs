@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::cluster::{NODE, PORT, order};
 use super::laws::{self, Law};
-use super::oracle::{ERROR, Kind, Mark, Party, Projects, SITE, Value, text};
+use super::oracle::{ERROR, Kind, Mark, Party, Projects, SITE, Usage, Value, text};
 use super::{Search, Situation};
 use crate::search::plain_deployment;
 
@@ -194,7 +194,15 @@ impl Situation {
                 let node = self.cluster.node();
                 let job = node.allocation.and_then(|it| self.cluster.state.allocation(it));
                 let job = job.map_or(SITE, |it| &it.spec.owner);
-                self.oracle.change(to, &self.running(), node.deployment.is_none(), job);
+                let is_erasing = node.current_step().is_some_and(|(plan, index, _)| {
+                    plan.steps.iter().skip(index).any(|it| it.step == Step::EraseDevices)
+                });
+                let usage = match node.deployment {
+                    None => Usage::Free,
+                    Some(_) if is_erasing => Usage::Erasing,
+                    Some(_) => Usage::Deployed,
+                };
+                self.oracle.change(to, &self.running(), usage, job);
                 let owner = FieldChange::Owner(to.owner.to_owned());
                 self.cluster
                     .send(SITE, update(vec![owner, FieldChange::Lessee(to.lessee.into())]))?;
@@ -339,8 +347,13 @@ impl Situation {
 
     fn work(&mut self, until: Until) {
         while until != Until::Ordered
-            && let Some(step) = self.cluster.start_step()
+            && let Some(step) = self.cluster.next_step()
         {
+            let writes =
+                [Step::WriteImage, Step::EraseDevicesMetadata, Step::EraseDevices].contains(&step);
+            if (writes || step == Step::BootInstance) && !self.cluster.start_step() {
+                continue;
+            }
             if step == Step::WriteImage {
                 let job =
                     self.cluster.node().allocation.and_then(|it| self.cluster.state.allocation(it));
@@ -352,8 +365,6 @@ impl Situation {
                 self.oracle.remains.clear();
                 self.oracle.written.extend(self.requested());
             }
-            let writes =
-                [Step::WriteImage, Step::EraseDevicesMetadata, Step::EraseDevices].contains(&step);
             if writes && until == Until::Writing {
                 return;
             }
@@ -361,7 +372,9 @@ impl Situation {
                 self.oracle.placed();
             }
             let from = self.cluster.node().provision.state;
-            self.cluster.complete(&step);
+            self.cluster.finish_step();
+            let error = &self.cluster.node().last_error;
+            assert!(!writes || error.is_none(), "{step} fails after {:?}: {error:?}", self.path);
             if step == Step::EraseDevices {
                 self.oracle.remains.clear();
                 self.oracle.uncleaned.clear();

@@ -1,25 +1,25 @@
-//! The real core with one node, and a conductor whose steps succeed.
+//! The real core with one node.
 
-use bessemer_domain::bmc::PowerState;
 use bessemer_domain::conductor::Registration;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
 use bessemer_domain::network::port::PortSpec;
-use bessemer_domain::node::observation::Observation;
 use bessemer_domain::node::{Node, NodeSpec};
 use bessemer_domain::order::{Action, Order};
-use bessemer_domain::plan::queries::{Effect, effect};
-use bessemer_domain::plan::{Step, StepReport, StepResult};
+use bessemer_domain::plan::{Step, StepReport};
 use bessemer_domain::site::SiteCommand;
 use bessemer_domain::tenant::queries::check_change;
-use bessemer_domain::{Command, CommandBody, Event, FeatureLevel, SealedEvent, State, Timestamp};
+use bessemer_domain::{
+    Command, CommandBody, Event, FeatureLevel, Outcome, SealedEvent, State, Timestamp,
+};
 use uuid::Uuid;
 
+use super::conductor::Machine;
 use super::oracle::{Kind, Party, SITE};
 use crate::member::complete;
 
 pub(super) const NODE: NodeId = NodeId::new(Uuid::from_u128(1));
 pub(super) const PORT: PortId = PortId::new(Uuid::from_u128(2));
-const INCARNATION: Incarnation = Incarnation::new(Uuid::nil());
+pub(super) const INCARNATION: Incarnation = Incarnation::new(Uuid::nil());
 
 const SETTINGS: [(&str, &str); 5] = [
     ("ironic_networking.url", "http://switches"),
@@ -46,8 +46,9 @@ pub enum Rule {
     Erasure,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Cluster {
+    pub(super) machine: Machine,
     pub(super) state: State,
     /// The events since the last action began.
     pub(super) events: Vec<SealedEvent>,
@@ -55,7 +56,7 @@ pub(super) struct Cluster {
     commands: u64,
 }
 
-fn conductor() -> ConductorId {
+pub(super) fn conductor() -> ConductorId {
     ConductorId::try_new("c1").expect("a valid name")
 }
 
@@ -66,17 +67,16 @@ pub(super) fn order(verb: Action) -> CommandBody {
 impl Cluster {
     /// A cluster whose node is `available`.
     pub(super) fn new(world: Kind, without: Option<Rule>) -> Self {
-        let mut cluster =
-            Self { state: State::default(), events: Vec::new(), without, commands: 100 };
+        let mut cluster = Self { without, commands: 100, ..Self::default() };
         let registration = Box::new(Registration {
             incarnation: INCARNATION,
             conductor_group: String::new(),
-            hardware_types: ["fake".to_owned()].into(),
+            hardware_types: ["redfish".to_owned()].into(),
             address: "http://c1".to_owned(),
             settings: Default::default(),
         });
         let values = SETTINGS.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
-        let mut spec = Box::new(NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() });
+        let mut spec = Box::new(NodeSpec { driver: "redfish".to_owned(), ..NodeSpec::default() });
         for (kind, name) in [(Kind::Vlan, "ironic-networking"), (Kind::Vif, "neutron")] {
             spec.interfaces.extend((world == kind).then(|| ("network".into(), name.into())));
         }
@@ -105,8 +105,8 @@ impl Cluster {
         }
         for verb in [Action::Manage, Action::Provide] {
             cluster.expect(order(verb));
-            while let Some(step) = cluster.start_step() {
-                cluster.complete(&step);
+            while cluster.next_step().is_some() {
+                cluster.finish_step();
             }
         }
         cluster.events.clear();
@@ -132,6 +132,10 @@ impl Cluster {
     pub(super) fn send(&mut self, caller: Party, body: CommandBody) -> Option<()> {
         self.allows(caller, &body).then_some(())?;
         let body = complete(&self.state, self.project(caller), body).ok()?;
+        self.outcome(caller, body).ok().map(drop)
+    }
+
+    pub(super) fn outcome(&mut self, caller: Party, body: CommandBody) -> Outcome {
         self.commands += 1;
         let id = Uuid::from_u128(self.commands.into()).into();
         let mut command = Command::new(id, "search", Timestamp::from_micros(self.commands), body);
@@ -142,65 +146,12 @@ impl Cluster {
             Some((rule, state)) => self.state = without(rule, state, events),
             None => self.events.extend(events),
         }
-        outcome.ok().map(drop)
+        outcome
     }
 
     pub(super) fn expect(&mut self, body: CommandBody) {
         let name = body.name();
         assert!(self.send(SITE, body).is_some(), "{name} is refused: {:?}", self.node());
-    }
-
-    /// Does all work up to the next step, and starts that.
-    pub(super) fn start_step(&mut self) -> Option<Step> {
-        let node = NODE;
-        loop {
-            let body = match effect(&self.state, self.node(), &conductor(), INCARNATION)? {
-                Effect::Idle { .. } => return None,
-                Effect::Claim => CommandBody::ClaimNode {
-                    node,
-                    conductor: conductor(),
-                    incarnation: INCARNATION,
-                },
-                Effect::Release { epoch } => CommandBody::ReleaseNode { node, epoch },
-                Effect::SetPower { epoch, target, requested_at, .. } => {
-                    let requested_at = Some(requested_at);
-                    CommandBody::ReportPower {
-                        node,
-                        epoch,
-                        requested_at,
-                        result: Ok(target.state()),
-                    }
-                }
-                Effect::SetManagement { epoch, request } => {
-                    let request = Box::new(request);
-                    CommandBody::ReportManagement { node, epoch, request, failure: None }
-                }
-                Effect::MoveNetwork { epoch, id, .. } => {
-                    let observation = Box::new(Observation::NetworkMoved { id, failure: None });
-                    CommandBody::Observe { node, epoch, observation }
-                }
-                Effect::RunStep { step, .. } => {
-                    self.report(StepReport::Started);
-                    // The core fails a step at its start if the plan's checks do not hold.
-                    match self.node().current_step() {
-                        Some(_) => return Some(step),
-                        None => continue,
-                    }
-                }
-            };
-            self.expect(body);
-        }
-    }
-
-    pub(super) fn complete(&mut self, step: &Step) {
-        let result = match step {
-            Step::BootInstance => StepResult::Power(PowerState::On),
-            Step::TearDown | Step::TearDownAgent | Step::TearDownCleaning => {
-                StepResult::Power(PowerState::Off)
-            }
-            _ => StepResult::Done,
-        };
-        self.report(StepReport::Completed(Box::new(result)));
     }
 
     pub(super) fn report(&mut self, report: StepReport) {

@@ -9,6 +9,8 @@
 
 mod actions;
 mod cluster;
+mod conductor;
+mod expected;
 mod fingerprint;
 mod laws;
 mod oracle;
@@ -20,6 +22,7 @@ use self::actions::Action;
 use self::cluster::Cluster;
 
 pub use self::cluster::Rule;
+pub use self::expected::Expected;
 use self::fingerprint::fingerprint;
 pub use self::laws::Law;
 pub use self::oracle::Kind;
@@ -56,11 +59,16 @@ pub struct Report {
     pub states: usize,
     /// The shortest sequence that breaks each law.
     pub violations: BTreeMap<Law, String>,
+    /// The number of times that each expected failure has occurred.
+    pub expected: BTreeMap<Expected, usize>,
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} states", self.states)?;
+        self.expected
+            .iter()
+            .try_for_each(|(name, count)| write!(f, "\n  expected failure {name}: {count}"))?;
         self.violations.iter().try_for_each(|(law, path)| write!(f, "\n  {law:?}: {path}"))
     }
 }
@@ -108,7 +116,15 @@ impl Search {
                     broken.extend(laws::of_state(&next).into_iter().chain(laws::of_undo(&next)));
                 }
                 for law in broken {
-                    report.violations.entry(law).or_insert_with(|| format!("{:?}", next.path));
+                    match Expected::of(law, &next) {
+                        Some(name) => *report.expected.entry(name).or_default() += 1,
+                        None => {
+                            _ = report
+                                .violations
+                                .entry(law)
+                                .or_insert_with(|| format!("{:?}", next.path))
+                        }
+                    }
                 }
                 queue.extend(goes_on.then_some(next));
             }

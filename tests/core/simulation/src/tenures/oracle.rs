@@ -38,6 +38,16 @@ pub enum Kind {
     Error,
 }
 
+/// What a node is doing when it changes hands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Usage {
+    /// It has no deployment.
+    Free,
+    /// Its deployment has yet to erase the disks.
+    Erasing,
+    Deployed,
+}
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Projects {
     pub(super) owner: Party,
@@ -212,7 +222,8 @@ impl Oracle {
 
     /// A plain change. `running` has the marks of the node's deployments, and `job` is the project
     /// that has allocated the node.
-    pub(super) fn change(&mut self, to: Projects, running: &Marks, is_free: bool, job: &str) {
+    pub(super) fn change(&mut self, to: Projects, running: &Marks, usage: Usage, job: &str) {
+        let is_free = usage == Usage::Free;
         let from = std::mem::replace(&mut self.projects, to);
         let old = from.holders();
         let new = to.holders();
@@ -226,7 +237,8 @@ impl Oracle {
             && running.iter().any(|it| self.values[it].users.have_tenant_of(old));
         let heir = |it: &Holders| {
             // A deployment that is leased out ends as if it had finished a moment earlier.
-            let is_given = gives_system && [SITE, old.tenant].contains(&it.tenant);
+            let is_given =
+                gives_system && usage != Usage::Erasing && [SITE, old.tenant].contains(&it.tenant);
             if is_given || (it.tenant == old.tenant && old.tenant == new.tenant) {
                 new
             } else if old.owner == SITE && it.tenant == SITE {
@@ -271,7 +283,12 @@ impl Oracle {
     /// An allocation leases a free node of the site to its project.
     pub(super) fn allocate(&mut self, project: Party) {
         if self.tenant() == SITE {
-            self.change(Projects { owner: SITE, lessee: project }, &Marks::new(), true, SITE);
+            self.change(
+                Projects { owner: SITE, lessee: project },
+                &Marks::new(),
+                Usage::Free,
+                SITE,
+            );
             self.leased_to = Some(project);
         }
     }
@@ -279,7 +296,12 @@ impl Oracle {
     /// Follows each action that leaves the node without a deployment and an allocation.
     pub(super) fn end_lease(&mut self) {
         if self.leased_to.take() == Some(self.projects.lessee) {
-            self.change(Projects { lessee: SITE, ..self.projects }, &Marks::new(), true, SITE);
+            self.change(
+                Projects { lessee: SITE, ..self.projects },
+                &Marks::new(),
+                Usage::Free,
+                SITE,
+            );
         }
     }
 

@@ -16,7 +16,7 @@ mod valid;
 use bessemer_domain::CommandBody;
 use fastrand::Rng;
 
-pub(super) use self::reports::{report_boot, run_installer};
+pub(super) use self::reports::report_boot;
 use super::fleet::SLOTS;
 use super::run::Run;
 use super::{Mix, Sequence};

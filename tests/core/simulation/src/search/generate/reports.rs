@@ -183,7 +183,8 @@ pub(super) fn record_machine(run: &mut Run) {
     let Some(node) = run.node() else { return };
     let Some(machine) = machine_of(&node) else { return };
     let cause = run.pick(&[BootChangeCause::Observed, BootChangeCause::Deployment]);
-    if run.verified_machine(&node).is_err() {
+    // A conductor reports nothing of a machine that is not the one on record.
+    if !run.machines[machine].is_known_to(&node) || run.machines[machine].is_bmc_blank {
         return;
     }
     let fact = match run.rng.u32(..9) {
@@ -269,12 +270,6 @@ pub(super) fn report_installer(run: &mut Run) {
     use InstallerStatus::{End, Error, Fetched, Start};
     let status = run.pick(&[Fetched, Fetched, Start, End, Error]);
     send_installer_status(run, status);
-}
-
-/// Reports as an installer does, which fetches its kickstart first.
-pub(in crate::search) fn run_installer(run: &mut Run) {
-    send_installer_status(run, InstallerStatus::Fetched);
-    report_installer(run);
 }
 
 fn send_installer_status(run: &mut Run, status: InstallerStatus) {

@@ -235,7 +235,7 @@ fn adopt_after_restore(run: &mut Run) {
     let machine = &mut run.machines[run.slot];
     machine.vlans = [vlan; PORTS];
     machine.boot_system();
-    machine.boots_agent = false;
+    (machine.boot_once, machine.boot_always) = Default::default();
     run.oracle.isolation.iter_mut().for_each(|it| it.adopted(&node, true));
     run.finish();
     // The backup has the VLAN as an earlier tenant's.
