@@ -190,7 +190,7 @@ enum Command {
     Token(TokenCommand),
     /// Run a whole site in this process, for development
     Dev(Dev),
-    /// Start a temporary site, deploy an image to simulated machines and verify their disks.
+    /// Deploy an image to simulated machines on a temporary site, and verify it.
     Demo(Demo),
     /// Manage contexts: saved site addresses and credentials.
     #[command(subcommand)]

@@ -73,8 +73,15 @@ fn suggest_synonym(error: &mut clap::Error) {
 
 /// The page that the arguments ask for. They begin with the program.
 fn requested(arguments: &[OsString]) -> String {
-    let root = with_topics(CommandLine::command(), "", &mut topics()).term_width(WIDTH);
-    let Err(help) = root.try_get_matches_from(arguments) else { return String::new() };
+    page(&mut with_help(), arguments)
+}
+
+fn with_help() -> Command {
+    with_topics(CommandLine::command(), "", &mut topics()).term_width(WIDTH)
+}
+
+fn page(root: &mut Command, arguments: &[OsString]) -> String {
+    let Err(help) = root.try_get_matches_from_mut(arguments) else { return String::new() };
     match console::colors_enabled() {
         true => help.render().ansi().to_string(),
         false => help.render().to_string(),

@@ -1,9 +1,13 @@
+use std::cell::RefCell;
+
 use clap::Parser;
 use console::{measure_text_width, strip_ansi_codes};
 
 use super::*;
 
 const SHORT_LINES_MAX: usize = 45;
+
+thread_local!(static ROOT: RefCell<Command> = with_help().into());
 
 fn paths<'a>(path: &[&'a Command]) -> Vec<Vec<&'a Command>> {
     let below =
@@ -13,7 +17,7 @@ fn paths<'a>(path: &[&'a Command]) -> Vec<Vec<&'a Command>> {
 
 fn help(line: &str) -> String {
     let arguments: Vec<_> = line.split(' ').map(OsString::from).collect();
-    strip_ansi_codes(&requested(&arguments)).into_owned()
+    strip_ansi_codes(&ROOT.with_borrow_mut(|root| page(root, &arguments))).into_owned()
 }
 
 fn render(path: &[&Command], is_long: bool) -> String {

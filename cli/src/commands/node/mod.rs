@@ -73,7 +73,7 @@ pub(crate) enum NodeCommand {
     Clean(provision::Clean),
     /// Clean nodes and make them available: manageable → available.
     Provide(order::Order),
-    /// Write an image ahead of its deployment, without partition tables: available → cleaning →
+    /// Write an image before its deployment, without partition tables: available → cleaning →
     /// available.
     Stage(stage::Stage),
     /// Deploy an image: available → active.
