@@ -111,7 +111,7 @@ class Cluster(Processes):
 
     def certificate_env(self, name: str) -> dict[str, str]:
         """Returns the variables with which `bessemer` logs in as the admin `name`."""
-        return {f"BESSEMER_{key.upper()}": path for key, path in self._certificate("admin", name).items()}
+        return {f"BESSEMER_{key.upper()}": path for key, path in self.certificate("admin", name).items()}
 
     def member_id(self, member: str) -> int:
         return self.members.index(member) + 1
@@ -256,7 +256,7 @@ class Cluster(Processes):
         config = self.config(service)
         if self._tls:
             identity = ("member", self.member_id(service)) if service in self.members else (_kind(service), service)
-            config["tls"] = self._certificate(*identity, "--host", self.host)
+            config["tls"] = self.certificate(*identity, "--host", self.host)
         self._configs[service] = {**config, **settings}
 
     def _launch(self, service: str, programs: Path, env: Mapping[str, str] = {}) -> None:
@@ -286,7 +286,7 @@ class Cluster(Processes):
         self.write("url-key", f"{os.urandom(32).hex()}\n")
         self.write("tokens", "")
 
-    def _certificate(self, role: str, name: object, *options: str) -> dict[str, str]:
+    def certificate(self, role: str, name: object, *options: str) -> dict[str, str]:
         stem = f"{self.dir}/pki/{role}-{name}"
         if not Path(f"{stem}.pem").exists():
             self.cli("pki", "issue", role, name, "--dir=pki", *options)

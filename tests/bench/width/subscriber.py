@@ -57,7 +57,7 @@ class Subscriber:
             consumer = await stream.pull_subscribe(subject, stream=STREAM, config=config)
             info = await consumer.consumer_info()
             payloads: list[bytes] = []
-            while (missing := info.num_pending - len(payloads)) > 0:
+            while (missing := (info.num_pending or 0) - len(payloads)) > 0:
                 payloads += [it.data for it in await consumer.fetch(min(missing, BATCH), MESSAGE_SECONDS)]
             await consumer.unsubscribe()
             await stream.delete_consumer(STREAM, info.name)

@@ -34,7 +34,7 @@ class RelyingParty:
         self._ca_file = str(cluster.ca_file)
         # It has no client certificate, so only a token can authenticate a request.
         self._trust = cluster.trust()
-        self.provider = Provider(cluster, cluster._certificate("image-cache", "provider", "--host", cluster.host))
+        self.provider = Provider(cluster, cluster.certificate("image-cache", "provider", "--host", cluster.host))
         for group in [*ROLES, "guests"]:
             self.provider.add_group(group)
         for user, groups in USERS.items():

@@ -64,7 +64,7 @@ def cluster(outputs):
 @pytest.fixture(scope="module", autouse=True)
 def store(cluster):
     """Starts the store, and the cluster, whose image cache reads from it by TLS."""
-    tls = cluster._certificate("image-cache", "store", "--host", cluster.host)
+    tls = cluster.certificate("image-cache", "store", "--host", cluster.host)
     store = Store(cluster, tls)
     write_login(cluster, READER)
     s3 = {"endpoint": HTTPS_URL, "access_key_id_file": "key-id", "secret_access_key_file": "secret"}

@@ -58,7 +58,7 @@ pub(super) fn by_qemu(image: &Image, qcow2: &Qcow2) -> anyhow::Result<Written> {
 /// its own duration.
 pub(super) fn by_ironic_agent(image: &Image) -> anyhow::Result<Written> {
     let python = python(binary("bessemer").parent().context("no directory")?, IRONIC_AGENT);
-    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/../ironic/stream.py");
+    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/../peers/ironic/stream.py");
     let (url, sha256, said) =
         (image.url("disk.raw"), &image.raw_sha256, image.directory.join("peer.seconds"));
     let script = format!("{python:?} {program:?} {url} {sha256} \"$DISK\" >{said:?}");

@@ -48,7 +48,7 @@ impl Server {
         let environments = environments.parent().context("a program is in a directory")?;
         let python = python(environments, IRONIC);
         let port = free_port().to_string();
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ironic/peer.py");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../peers/ironic/peer.py");
         let arguments =
             [script.display().to_string(), port.clone(), "sleep".to_owned(), "infinity".to_owned()];
         let process = Process::start("ironic", &python, &arguments, home.path())?;

@@ -1,4 +1,4 @@
-//! A short run of the chaos program, as `scripts/chaos` runs a long one.
+//! A short run of the chaos program, as `tests/cluster/test_chaos.py` runs a long one.
 use std::process::Command;
 
 use bessemer_testkit::binary;

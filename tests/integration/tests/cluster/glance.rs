@@ -1,5 +1,5 @@
 //! Glance as an image source. The server answers as Keystone 30 and Glance 33 do in
-//! `tests/peers/ironic/run-glance`.
+//! `tests/peers/ironic/test_glance.py`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
