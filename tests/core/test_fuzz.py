@@ -7,6 +7,7 @@ import resource
 import signal
 import subprocess
 import time
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -39,7 +40,8 @@ TARGETS = find_targets()
 def programs():
     """Builds the instrumented tests. Returns the program and the full name of each target."""
     tools.packages("g++:g++")
-    packages = [f"--package=path+file://{directory}" for directory in set(TARGETS.values())]
+    manifests = [tomllib.loads((directory / "Cargo.toml").read_text()) for directory in set(TARGETS.values())]
+    packages = [f"--package={manifest['package']['name']}" for manifest in manifests]
     build = ["cargo", "test", "--locked", "--no-run", "--message-format=json-render-diagnostics", *packages]
     build += ["--package=bessemer-fuzz", "--features=bessemer-fuzz/libfuzzer", "--lib", "--bin=bessemer"]
     env = os.environ | {"RUSTC_WORKSPACE_WRAPPER": str(Path(__file__).with_name("fuzz") / "instrument")}

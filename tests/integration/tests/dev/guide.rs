@@ -5,6 +5,8 @@
 //! block. `<!-- first: COMMANDS -->` sets up its preconditions, such as existing machines or steps
 //! that the surrounding text describes.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -304,8 +306,14 @@ fn is_command(help: &str, word: &str) -> bool {
 }
 
 async fn help(path: &[&str]) -> Result<String, std::io::Error> {
+    thread_local!(static PAGES: RefCell<BTreeMap<String, String>> = RefCell::default());
+    if let Some(page) = PAGES.with_borrow(|pages| pages.get(&path.join(" ")).cloned()) {
+        return Ok(page);
+    }
     let output = Command::new(binary("bessemer")).args(path).arg("--help").output().await?;
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    let page = String::from_utf8_lossy(&output.stdout).into_owned();
+    PAGES.with_borrow_mut(|pages| pages.insert(path.join(" "), page.clone()));
+    Ok(page)
 }
 
 /// The anchors of a page's headings, as GitHub makes them.
