@@ -135,12 +135,21 @@ fn with_groups(command: Command, path: &str, groups: &[(String, Vec<String>)]) -
     let mut long = Vec::new();
     for (title, names) in groups {
         short += &format!("\n  {title:<16} {}", names.join(", "));
-        let mut section = heading(&format!("{title} commands"));
-        for below in names.iter().filter_map(|name| command.find_subcommand(name)) {
+        let members = names.iter().filter_map(|name| command.find_subcommand(name));
+        let summaries = members.enumerate().map(|(order, below)| {
             let about = below.get_about().map(ToString::to_string).unwrap_or_default();
-            section += &format!("\n  {:<16} {}", below.get_name(), first_sentence(&about));
-        }
-        long.push(section);
+            below.clone().about(first_sentence(&about)).display_order(order)
+        });
+        let group = Command::new("group").subcommands(summaries).disable_help_subcommand(true);
+        let rows = group
+            .term_width(WIDTH)
+            .help_template("{all-args}")
+            .disable_help_flag(true)
+            .render_help()
+            .to_string();
+        // The first line is clap's heading.
+        let rows = rows.lines().skip(1).flat_map(|row| ["\n", row]);
+        long.push(heading(&format!("{title} commands")) + &String::from_iter(rows));
     }
     let name = format!("bessemer {path}");
     command

@@ -54,6 +54,17 @@ fn every_page_names_all_of_its_options_and_commands() {
 }
 
 #[test]
+fn long_summary_continues_in_its_own_column() {
+    let page = help("bessemer cluster --help");
+    let root = CommandLine::command();
+    let cluster = root.find_subcommand("cluster").unwrap();
+    let groups = page.split("\n\n").filter(|it| it.lines().next().unwrap().ends_with(" commands:"));
+    let rows = groups.flat_map(|it| it.lines().skip(1)).filter(|it| !it.starts_with("   "));
+    let names: Vec<_> = rows.filter_map(|it| it.split_whitespace().next()).collect();
+    assert_eq!(names.len(), cluster.get_subcommands().count(), "{page}");
+}
+
+#[test]
 fn topics_name_only_what_exists() {
     let root = CommandLine::command();
     for (path, topic) in topics() {
