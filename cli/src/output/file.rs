@@ -1,6 +1,8 @@
 //! Output to a file, which appears under its name only when it is complete.
 
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use atomic_write_file::AtomicWriteFile;
@@ -9,8 +11,11 @@ use crate::failure::Failure;
 
 /// Opens the next content of `file`. Only its owner can read it, because cluster data has secrets.
 pub(crate) fn create(file: &Path) -> Result<AtomicWriteFile, Failure> {
-    if file.file_name().is_none() || file.is_dir() {
-        return Err(Failure::refused(format!("{} is not the name of a file", file.display())));
+    // `file_name` ignores a final `/` or `/.`.
+    let ends_with = |name: &OsStr| file.as_os_str().as_bytes().ends_with(name.as_bytes());
+    if !file.file_name().is_some_and(ends_with) || file.is_dir() {
+        return Err(Failure::refused(format!("{} is not the name of a file", file.display()))
+            .hint("add the name of a file in that directory"));
     }
     if is_special(file) {
         return Err(Failure::refused(format!("{} is not a regular file", file.display()))
@@ -34,6 +39,14 @@ fn is_special(file: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn name_of_a_directory_is_refused_even_if_that_is_missing() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["new/", "new/.", "new/..", "."] {
+            assert!(create(&directory.path().join(name)).is_err(), "{name}");
+        }
+    }
 
     #[test]
     fn devices_and_standard_output_are_refused() {

@@ -12,8 +12,9 @@ use atomic_write_file::unix::OpenOptionsExt as _;
 /// # Errors
 /// If the directory is missing or cannot be written.
 pub fn create(path: &Path) -> io::Result<AtomicWriteFile> {
-    // The preserved mode of a symbolic link would let everyone read and write the new file.
-    AtomicWriteFile::options().read(true).mode(0o600).preserve_mode(false).open(path)
+    // Another user may have made the file or link that is replaced, and must not get the content.
+    let mut options = AtomicWriteFile::options();
+    options.read(true).mode(0o600).preserve_mode(false).preserve_owner(false).open(path)
 }
 
 /// Replaces `path` with these bytes, in a way that survives a power failure.
@@ -28,7 +29,7 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{MetadataExt, symlink};
+    use std::os::unix::fs::{MetadataExt, lchown, symlink};
 
     use super::*;
 
@@ -37,7 +38,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("token");
         symlink("elsewhere", &path).unwrap();
+        let writer = directory.path().metadata().unwrap().uid();
+        if writer == 0 {
+            lchown(&path, Some(65534), None).unwrap();
+        }
         replace(&path, b"old").unwrap();
+        assert_eq!(path.metadata().unwrap().uid(), writer);
         assert_eq!(path.metadata().unwrap().mode() & 0o777, 0o600);
         create(&path).unwrap().write_all(b"not committed").unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), b"old");
