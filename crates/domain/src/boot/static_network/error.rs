@@ -13,7 +13,10 @@ pub(super) enum NetworkDataError {
     NoAddress,
     #[error("needs {bytes} bytes in the deploy ISO, which has room for {most}; leave routes out")]
     TooLarge { bytes: usize, most: usize },
-    #[error("has address `{address}` with netmask {netmask:?}, which is not a valid subnet")]
+    #[error(
+        "has address `{address}` with netmask `{}`, which is not a valid subnet",
+        netmask.as_deref().unwrap_or_default()
+    )]
     Subnet { address: String, netmask: Option<String> },
     #[error("has no list `{key}`")]
     NoList { key: String },
