@@ -46,14 +46,18 @@ pub(crate) fn decide(
 
 /// The other nodes that have this machine.
 ///
-/// Machines can share a serial number, so those count only where they differ from the node's own.
+/// Machines can share a serial number, so one counts only if a single other node has it, and this
+/// node does not.
 fn owners<'a>(state: &'a State, node: &Node, seen: &SystemIdentity) -> Vec<&'a Node> {
     let mut found = other_nodes(state, node, seen);
-    if likeness(&node.machine.identity, seen) == Likeness::Other && !seen.serials.is_empty() {
-        found.extend(state.nodes().filter(|other| {
-            let recorded = &other.machine.identity;
-            recorded.same_uuid(seen).is_none() && recorded.serials == seen.serials
-        }));
+    for serial in seen.serials.iter().filter(|it| !node.machine.identity.serials.contains(it)) {
+        let holders = state.nodes().filter(|it| it.machine.identity.serials.contains(serial));
+        if let [holder] = Vec::from_iter(holders)[..]
+            && holder.machine.identity.same_uuid(seen).is_none()
+            && likeness(&holder.machine.identity, seen) == Likeness::Same
+        {
+            found.push(holder);
+        }
     }
     found
 }

@@ -85,9 +85,13 @@ fn machine_without_a_uuid_is_taken_from_its_node_only_by_force() {
         create(&mut world, number, serial);
         provide(&mut world, number, sled(serial));
     }
-    let error = accept(&mut world, sled("sled-b"), 1, false).unwrap_err();
-    assert!(error.to_string().contains("--force"), "{error}");
-    accept(&mut world, sled("sled-new"), 1, false).unwrap();
+    for own in [sled("sled-new"), sled(""), SystemIdentity::default()] {
+        accept(&mut world, own, 1, false).unwrap();
+        for seen in [sled("sled-b"), SystemIdentity::new("", ["sled-b"])] {
+            let error = accept(&mut world, seen, 1, false).unwrap_err();
+            assert!(error.to_string().contains("--force"), "{error}");
+        }
+    }
     accept(&mut world, sled("sled-b"), 1, true).unwrap();
     world.subject = id(2);
     assert_eq!(world.node().machine.identity, SystemIdentity::default());
