@@ -6,7 +6,8 @@ import pytest
 
 from .checks import assert_compatible, for_releases
 from .harness.cluster import FrozenCluster
-from .harness.releases import NEWEST, read_json
+from .harness.corrections import read_corrected
+from .harness.releases import NEWEST
 from .interfaces import cli, help_text
 
 pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases(NEWEST)]
@@ -40,7 +41,7 @@ def run():
 
 @pytest.fixture
 def listing(frozen):
-    return read_json(frozen / "cli.json")
+    return read_corrected(frozen / "cli.json")
 
 
 def subset(listing, command):

@@ -101,6 +101,14 @@ HELD = "the node is held since a restore; review `bessemer cluster holds`, then 
 STORED_OUTPUTS = [
     Correction(
         ("2ab018ff",),
+        "cli.json",
+        ("bessemer cluster restore", "required"),
+        frozen=[["--data-dir"], ["--member-id"]],
+        right=[["--data-dir"], ["--member-id"], ["--address"]],
+        reason="The release required `--address`, as its manual says. The listing missed the end of a long usage line.",
+    ),
+    Correction(
+        ("2ab018ff",),
         "three-hosts/expected.json",
         ("outputs", "settings", "fast_track.enabled"),
         frozen={"value": "", "source": "default"},
