@@ -9,7 +9,6 @@ use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation, NodeId};
 use bessemer_domain::model::{Problem, Reason};
 use bessemer_domain::network::Binding;
 use bessemer_domain::node::Node;
-use bessemer_domain::order::queries::readiness::Ramdisks;
 use bessemer_domain::plan::queries::Effect;
 use bessemer_domain::process::lease::OwnLease;
 use bessemer_domain::process::task::task_id;
@@ -18,7 +17,6 @@ use bessemer_domain::{CommandBody, Outcome, State, Timestamp};
 use bessemer_hardware::{Bmc, HardwareError};
 use bessemer_process::LastWords;
 use bessemer_proto::v1;
-use bessemer_runtime::tls::Transport;
 use bessemer_runtime::trace::Trace;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
@@ -126,7 +124,7 @@ impl Embedded {
             progress: Default::default(),
             boots: Default::default(),
             logs,
-            settings: settings(limits, ansible),
+            settings: Settings::simulated(limits, ansible),
         };
         let power = PowerControl {
             gate: steps.gate.clone(),
@@ -161,30 +159,6 @@ impl Embedded {
     /// Ends the session of one node, or those of all.
     pub fn end_sessions(&self, node: Option<NodeId>) {
         node.map_or_else(|| self.sessions.end_all(), |node| self.sessions.end(node));
-    }
-}
-
-/// The settings of a conductor that has every kind of ramdisk.
-pub(crate) fn settings(limits: AgentLimits, ansible: Option<AnsibleConfig>) -> Settings {
-    Settings {
-        limits,
-        fast_track: Default::default(),
-        ansible,
-        anaconda: Default::default(),
-        inspection: Default::default(),
-        http_url: Some("http://conductor".to_owned()),
-        bmc_url: Some("http://conductor".to_owned()),
-        ramdisk: None,
-        ramdisks: Ramdisks {
-            iso: true,
-            own_iso: true,
-            network: true,
-            serves_files: true,
-            ..Ramdisks::default()
-        },
-        keys: None,
-        transport: Transport::plain(),
-        proxy: Default::default(),
     }
 }
 

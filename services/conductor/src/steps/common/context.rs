@@ -71,6 +71,32 @@ pub(crate) struct Settings {
     pub(crate) proxy: ProxyChoice,
 }
 
+impl Settings {
+    /// The settings of a conductor whose surroundings are simulated. It has every kind of ramdisk.
+    pub(crate) fn simulated(limits: AgentLimits, ansible: Option<AnsibleConfig>) -> Self {
+        Self {
+            limits,
+            fast_track: Default::default(),
+            ansible,
+            anaconda: Default::default(),
+            inspection: Default::default(),
+            http_url: Some("http://conductor".to_owned()),
+            bmc_url: Some("http://conductor".to_owned()),
+            ramdisk: None,
+            ramdisks: Ramdisks {
+                iso: true,
+                own_iso: true,
+                network: true,
+                serves_files: true,
+                ..Ramdisks::default()
+            },
+            keys: None,
+            transport: Transport::plain(),
+            proxy: Default::default(),
+        }
+    }
+}
+
 /// The node as it is now. Its root device hints select only the root disk, once that is chosen.
 pub(crate) fn node_of(context: &Context, job: &Job) -> Result<Arc<Node>, Failure> {
     read(context, job, with_root_disk)

@@ -25,8 +25,8 @@ use crate::http::boot_media::BootMedia;
 use crate::http::kickstart::KickstartError;
 use crate::images::{Images, OnProgress, PrepareError};
 use crate::logs::Logs;
-use crate::steps::Context;
 use crate::steps::common::programs::{Exit, OnLine, Programs};
+use crate::steps::{Context, Settings};
 
 /// Long enough for an early boot, and shorter than a takeover.
 const PREPARE_TIME: Duration = Duration::from_secs(7);
@@ -35,8 +35,7 @@ pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions, logs: Lo
     // The playbook only has to exist.
     let ansible =
         json!({"playbooks_dir": env!("CARGO_MANIFEST_DIR"), "deploy_playbook": "Cargo.toml"});
-    let settings =
-        crate::embedded::settings(Default::default(), serde_json::from_value(ansible).ok());
+    let settings = Settings::simulated(Default::default(), serde_json::from_value(ansible).ok());
     let gate = Gate::new(cluster.clone(), Arc::new(link.clone()));
     Context {
         consoles: Consoles::new(gate.clone(), logs.clone()),
