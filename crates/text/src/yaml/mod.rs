@@ -180,21 +180,29 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_would_exhaust_memory_or_time_are_refused() {
-        let repeated =
-            |anchor: String, count| format!("a: &a {anchor}\nb: [{}]", vec!["*a"; count].join(","));
-        for (text, reason) in [
-            (repeated("x".repeat(1 << 20), 100), "aliases expanded"),
-            (repeated(format!("[{}]", vec!["~"; 2000].join(",")), 2000), "aliases expanded"),
-            ("a: &a [*a]".to_owned(), "inside the value"),
-            ("[".repeat(100_000), "nested deeper"),
-            (r#"["]","#.repeat(100_000), "nested deeper"),
-            (format!("{}1", "- ".repeat(50)), "nested deeper"),
-            (format!("[{}]", "1,".repeat(VALUES_MAX)), "2000000 values"),
-        ] {
-            let error = as_written(&text).unwrap_err();
-            assert!(error.reason.contains(reason), "{error}");
-        }
+    fn texts_that_would_exhaust_memory_or_the_stack_are_refused() {
+        assert_refused(&repeated(&"x".repeat(1 << 20), 100), "aliases expanded");
+        assert_refused("a: &a [*a]", "inside the value");
+        assert_refused(&"[".repeat(100_000), "nested deeper");
+        assert_refused(&r#"["]","#.repeat(100_000), "nested deeper");
+        assert_refused(&format!("{}1", "- ".repeat(50)), "nested deeper");
+    }
+
+    #[test]
+    fn texts_with_millions_of_values_are_refused() {
+        let list = format!("[{}]", vec!["~"; 2000].join(","));
+        assert_refused(&repeated(&list, 2000), "aliases expanded");
+        assert_refused(&format!("[{}]", "1,".repeat(VALUES_MAX)), "2000000 values");
+    }
+
+    fn repeated(anchor: &str, count: usize) -> String {
+        format!("a: &a {anchor}\nb: [{}]", vec!["*a"; count].join(","))
+    }
+
+    #[track_caller]
+    fn assert_refused(text: &str, reason: &str) {
+        let error = as_written(text).unwrap_err();
+        assert!(error.reason.contains(reason), "{error}");
     }
 
     #[test]
