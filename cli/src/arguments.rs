@@ -22,6 +22,13 @@ pub(crate) enum ArgumentError {
     TooDeep,
     #[error("is not of the form KEY=VALUE")]
     NoPair,
+    #[error(
+        "does not name a disk; give a serial number such as S4XANX0T1, a path such as /dev/sda, or \
+         one hint such as serial=S4XANX0T1 or 'size=>= 100'"
+    )]
+    NoDisk,
+    #[error("must be the disk's serial number, such as S4XANX0T1, which the level `boot` lists")]
+    NoSerial,
     #[error("is not a list of {what}: {error}")]
     NoList { what: String, error: yaml::DocumentError },
     #[error("is not a JSON object: {error}")]

@@ -1,12 +1,13 @@
 //! The client and output format of one invocation.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bessemer_client::{Client, Error, InvalidEndpoint, Refusal};
 use bessemer_domain::Remedy;
 use bessemer_domain::site::Host;
+use bessemer_host::files::HostDirs;
 use bessemer_runtime::tls::{self, Transport};
 use clap::Args;
 use tonic::Code;
@@ -193,6 +194,14 @@ impl From<InvalidEndpoint> for Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         match &error {
+            Error::Unreachable { endpoints, last, .. }
+                if endpoints.iter().all(|it| it.trim_end_matches('/') == DEFAULT_API) =>
+            {
+                let message = format!(
+                    "no site answers at {DEFAULT_API}, the address for a command without a context: {last}"
+                );
+                Self::new(Exit::Unreachable, message).hint(first_step(&HostDirs::default().etc()))
+            }
             Error::Unreachable { operation, endpoints, waited, last } => Self::new(
                 Exit::Unreachable,
                 format!(
@@ -201,14 +210,8 @@ impl From<Error> for Failure {
                     endpoints.join(", ")
                 ),
             )
-            .hint(if endpoints.iter().all(|it| it.trim_end_matches('/') == DEFAULT_API) {
-                "that is the default without a context or --api. `bessemer init` saves a context \
-                 only for its own user, so try sudo; `bessemer dev` starts a cluster for trials"
-            } else {
-                "is the cluster up, and are --api or BESSEMER_API its addresses? \
-                 `bessemer init` or `bessemer dev` starts one on this machine"
-            })
-            .hint("a member also stays silent without a quorum, which `bessemer doctor` reports"),
+            .hint("check that the site is running, and that --api, BESSEMER_API or the context has its addresses")
+            .hint("an API service also stays silent without a quorum, which `bessemer doctor` reports"),
             Error::Refused(refusal) => {
                 let exit = match refusal.code {
                     Code::Internal if refusal.message.contains("recursion limit") => Exit::Refused,
@@ -224,6 +227,16 @@ impl From<Error> for Failure {
                 }
             }
         }
+    }
+}
+
+/// What a user without a context has to do, on a host with this configuration directory.
+fn first_step(etc: &Path) -> &'static str {
+    if etc.join("api.toml").try_exists().unwrap_or(true) {
+        "this host has a site, but `bessemer init` saved the context only for its own user; try sudo"
+    } else {
+        "set up a site with `bessemer init --address IP`, or start one for trials with `bessemer dev`. \
+         For a site on another host, give --api"
     }
 }
 

@@ -240,7 +240,7 @@ impl Prepare {
             Failure::refused(format!("`{}` is neither a URL nor a file here", self.source))
                 .hint("a path on the image cache's host begins with `/`")
         })?;
-        let mut image = self.digest.of(source);
+        let mut image = self.digest.of(source)?;
         let given = image.source.clone();
         crate::commands::upload::if_needed(session, &self.source, &mut image).await?;
         // An earlier upload of the same bytes may have another file name.
@@ -288,22 +288,11 @@ fn show(screen: &mut Screen, source: &str, phase: &str, transfer: Transfer) {
     screen.draw(&[live], &[plain]);
 }
 
-/// The last part of a source's path, without the query, which may contain slashes.
-pub(crate) fn file_name(source: &str) -> &str {
-    source.split('?').next().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     use super::*;
-
-    #[test]
-    fn file_name_excludes_query() {
-        assert_eq!(file_name("https://s3/os/debian.qcow2?sig=ab/cd"), "debian.qcow2");
-        assert_eq!(file_name("oci://registry/os@sha256:ab"), "os@sha256:ab");
-    }
 
     #[test]
     fn list_shows_transfer_size() {

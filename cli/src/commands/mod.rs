@@ -6,6 +6,7 @@ pub(crate) mod bmc;
 pub(crate) mod chassis;
 pub(crate) mod cluster;
 pub(crate) mod conductor;
+pub(crate) mod disk_argument;
 pub(crate) mod doctor;
 pub(crate) mod event;
 pub(crate) mod firmware;

@@ -109,7 +109,7 @@ fn image(node: &Node) -> String {
         .and_then(|deployment| deployment.spec.as_ref())
         .and_then(|spec| spec.image.as_ref())
         .map_or("", |image| &image.source);
-    crate::commands::image::file_name(source).to_owned()
+    crate::commands::image_argument::file_name(source).to_owned()
 }
 
 fn network(status: &NodeStatus) -> String {

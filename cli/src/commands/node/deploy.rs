@@ -10,7 +10,8 @@ use bessemer_proto::v1::{
 
 use super::fan_out::{NodeRequest, Verb};
 use super::order::{Order, OrderOptions};
-use crate::arguments::{ArgumentError, DigestWait, KeyValue};
+use crate::arguments::DigestWait;
+use crate::commands::disk_argument::Disk;
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::partition_arguments::PartitionArguments;
 use crate::commands::step_argument::RequestedSteps;
@@ -154,9 +155,10 @@ pub(crate) struct DeploymentArguments {
     /// allocation.
     #[arg(long = "instance-trait", value_name = "TRAIT")]
     traits: Vec<String>,
-    /// Root device hint, as in Ironic; repeatable
-    #[arg(long, value_name = "KEY=VALUE")]
-    root_device: Vec<RootDeviceHint>,
+    /// The root disk: a serial number, a path such as /dev/sda, or a hint such as 'size=>= 100'.
+    /// Repeat it for several hints, which must all match
+    #[arg(long, value_name = "DISK")]
+    root_device: Vec<Disk>,
     /// End the deployment only when the system has reported in, and show its address. Implies
     /// --wait
     #[arg(long, group = "waits", help_heading = "Waiting")]
@@ -168,19 +170,6 @@ pub(crate) struct DeploymentArguments {
     partitions: PartitionArguments,
     #[command(flatten)]
     config_drive: ConfigDriveArguments,
-}
-
-/// `KEY=VALUE` with an unparsed value, because hints are strings.
-#[derive(Debug, Clone)]
-pub(super) struct RootDeviceHint(pub(super) String, pub(super) String);
-
-impl std::str::FromStr for RootDeviceHint {
-    type Err = ArgumentError;
-
-    fn from_str(text: &str) -> Result<Self, ArgumentError> {
-        let pair = KeyValue::split(text)?;
-        Ok(Self(pair.0.to_owned(), pair.1.to_owned()))
-    }
 }
 
 impl Deploy {
@@ -245,7 +234,7 @@ impl DeploymentArguments {
     }
 
     pub(crate) fn spec(&self, image: Option<&str>) -> Result<DeploymentSpec, Failure> {
-        let hints = self.root_device.iter().map(|hint| (hint.0.clone(), hint.1.clone()));
+        let hints = self.root_device.iter().map(Disk::hint);
         let image = match image {
             Some(image) => Some(ImageSpec {
                 image_type: self.partitions.image_type.clone(),

@@ -15,10 +15,13 @@ use uuid::Uuid;
 
 use super::columns::NODES;
 use super::fan_out::{Change, NodeRequest};
+use super::name::label;
+use super::protect;
 use super::selection::SelectedNodes;
 use super::spec::{SpecArguments, unset_path};
 use super::wait::print_warnings;
 use crate::arguments::Mutation;
+use crate::commands::disk_argument::Disk;
 use crate::confirm;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -83,6 +86,10 @@ pub(crate) struct Set {
     /// A field or key to remove, such as `owner`, `name` or `properties.memory_mb`; repeatable
     #[arg(long, value_name = "FIELD")]
     unset: Vec<String>,
+    /// Keep a disk from being erased or written: its serial number, or a hint such as
+    /// `wwn=0x5000c500a1b2c3d4`; repeatable. Adds to `properties.skip_block_devices`
+    #[arg(long, value_name = "DISK", conflicts_with = "keep_system")]
+    protect_disk: Vec<Disk>,
     /// With --lessee or --owner: give the new project all that the old one had, the running system
     /// and its data included. Changes all nodes or none
     #[arg(long)]
@@ -100,11 +107,21 @@ impl Set {
         }
         if self.change.selection.is_dry_run() {
             let meant = self.change.selection.resolve(session).await?;
-            let set = |node| Request::UpdateNode(UpdateNodeRequest { node, ..update.clone() });
+            let set = |node: &Node| {
+                let mut request =
+                    UpdateNodeRequest { node: label(node).to_owned(), ..update.clone() };
+                protect::add(&mut request, node, &self.protect_disk);
+                Request::UpdateNode(request)
+            };
             return preview_edit(session, &meant, set).await;
         }
         let ask = async |NodeRequest { node, command_id, version }| {
-            let request = UpdateNodeRequest { command_id, node, version, ..update.clone() };
+            let mut request = UpdateNodeRequest { command_id, node, version, ..update.clone() };
+            if !self.protect_disk.is_empty() {
+                let get = message!(GetNodeRequest { node: request.node.clone() });
+                let node = session.client.get_node(get).await?;
+                protect::add(&mut request, &node, &self.protect_disk);
+            }
             Ok(session.client.update_node(request).await?)
         };
         let sentence = |node: &Node| format!("changed, version {}", node.version);
@@ -119,6 +136,14 @@ impl Set {
         let mut paths = self.spec.mask();
         paths.extend(self.name.as_ref().map(|_| "name".to_owned()));
         paths.extend(self.automatic_lessee.map(|_| "spec.automatic_lessee".to_owned()));
+        if !self.protect_disk.is_empty() {
+            if paths.iter().any(|it| it == protect::PATH) {
+                return Err(Failure::refused(
+                    "--protect-disk adds to skip_block_devices, which --property replaces; give only one of them",
+                ));
+            }
+            paths.push(protect::PATH.to_owned());
+        }
         for field in &self.unset {
             let path = unset_path(field);
             if paths.contains(&path) {
@@ -156,8 +181,10 @@ impl Delete {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let meant = self.change.selection.resolve_for(session, "delete").await?;
         if self.change.selection.is_dry_run() {
-            let delete =
-                |node| Request::DeleteNode(DeleteNodeRequest { node, ..Default::default() });
+            let delete = |node: &Node| {
+                let node = label(node).to_owned();
+                Request::DeleteNode(DeleteNodeRequest { node, ..Default::default() })
+            };
             return preview_edit(session, &meant, delete).await;
         }
         let asks = self.yes.at_terminal(session) == confirm::Confirm::Always;
@@ -203,13 +230,13 @@ impl Delete {
 async fn preview_edit(
     session: &Session,
     meant: &SelectedNodes,
-    request: impl Fn(String) -> Request,
+    request: impl Fn(&Node) -> Request,
 ) -> Result<(), Failure> {
     let mut nodes = meant.read(session).await?;
     let mut refusals = Vec::new();
     for batch in nodes.chunks(PREVIEWS_MAX) {
         let change = |node: &Node| {
-            let request = Some(request(super::name::label(node).to_owned()));
+            let request = Some(request(node));
             message!(preview_changes_request::Change { request })
         };
         let request =

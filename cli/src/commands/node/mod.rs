@@ -24,6 +24,7 @@ pub(crate) mod order;
 mod password;
 mod power;
 pub(crate) mod preview;
+mod protect;
 mod provision;
 pub(crate) mod query;
 pub(crate) mod range;

@@ -4,8 +4,8 @@ use bessemer_client::{Error, Refusal};
 
 use crate::failure::Failure;
 
-const CHECKSUM: &str = "add --checksum with the image's SHA-256 or SHA-512, or with the URL of its \
-                        checksum file, such as SHA256SUMS";
+const CHECKSUM: &str = "add --checksum with the image's SHA-256 or SHA-512, or with the path or \
+                        URL of a list such as SHA256SUMS";
 
 /// The failure of a command that has the option `--checksum`, and perhaps `--provide`.
 pub(crate) fn with_options(error: Error) -> Failure {

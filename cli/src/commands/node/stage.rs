@@ -4,9 +4,9 @@ use bessemer_client::Goal;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{ImageSpec, StageImageRequest};
 
-use super::deploy::RootDeviceHint;
 use super::fan_out::NodeRequest;
 use super::order::Order;
+use crate::commands::disk_argument::Disk;
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::partition_arguments::PartitionArguments;
 use crate::failure::Failure;
@@ -21,9 +21,9 @@ pub(crate) struct Stage {
     image: String,
     #[command(flatten)]
     digest: ImageDigest,
-    /// Root device hint, as the deployment will give it; repeatable
-    #[arg(long, value_name = "KEY=VALUE")]
-    root_device: Vec<RootDeviceHint>,
+    /// The root disk, as the deployment will name it; repeatable
+    #[arg(long, value_name = "DISK")]
+    root_device: Vec<Disk>,
     #[command(flatten)]
     partitions: PartitionArguments,
     #[command(flatten)]
@@ -37,7 +37,7 @@ impl Stage {
         self.order.supply(session, &self.image, &mut image).await?;
         let template = StageImageRequest {
             image: Some(image),
-            root_device: self.root_device.into_iter().map(|hint| (hint.0, hint.1)).collect(),
+            root_device: self.root_device.iter().map(Disk::hint).collect(),
             partitions: self.partitions.layout(),
             ..StageImageRequest::default()
         };

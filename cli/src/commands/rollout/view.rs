@@ -89,7 +89,7 @@ fn what(rollout: &Rollout) -> String {
     }
     let deployment = deployment.unwrap_or_default();
     let source = deployment.image.map(|image| image.source).unwrap_or(deployment.boot_iso);
-    let file = crate::commands::image::file_name(&source);
+    let file = crate::commands::image_argument::file_name(&source);
     let what = if file.is_empty() { &deployment.deploy_interface } else { file };
     format!("{verb} {what}")
 }

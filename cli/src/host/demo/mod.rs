@@ -200,7 +200,7 @@ impl Demo {
             let source = source_url(image)?.ok_or_else(|| {
                 Failure::refused(format!("`{image}` is neither a URL nor a file"))
             })?;
-            return Ok(Subject { spec: self.digest.of(source), raw: None });
+            return Ok(Subject { spec: self.digest.of(source)?, raw: None });
         }
         let directory = directory.to_owned();
         let sample = tokio::task::spawn_blocking(move || sample::make(&directory))
@@ -208,7 +208,7 @@ impl Demo {
             .map_err(|panic| Failure::failed(chain(&panic)))?
             .map_err(|error| Failure::failed(format!("cannot create the sample image: {error}")))?;
         let source = source_url(&sample.qcow2.to_string_lossy())?.unwrap_or_default();
-        let spec = ImageSpec { disk_format: "qcow2".to_owned(), ..self.digest.of(source) };
+        let spec = ImageSpec { disk_format: "qcow2".to_owned(), ..self.digest.of(source)? };
         Ok(Subject { spec, raw: Some(sample.raw) })
     }
 }

@@ -130,7 +130,7 @@ fn next(
             format!("Next, the level `deploy`. It DESTROYS THE DATA on {what}:")
         }
         Level::Deploy => {
-            passed(Check::Disk)?;
+            passed(Check::Deployment)?;
             let serial = quoted(options.overwrite.first()?);
             words.push(format!("--overwrite {serial} --erase {serial}"));
             format!(

@@ -15,6 +15,7 @@ use super::disk_summary::is_same_serial;
 use super::report::Level;
 use crate::arguments::{ArgumentError, KeyValue, duration, read_object};
 use crate::commands::bmc::driver_info;
+use crate::commands::disk_argument::serial;
 use crate::failure::Failure;
 use crate::host::{addresses, ramdisk};
 
@@ -40,10 +41,10 @@ pub(crate) struct Qualify {
     pub(super) reboot: Option<String>,
     /// Level `deploy`: also write a test system to the disk with this serial number. Its data is
     /// lost. For a disk in a software array, repeat it for the other members; the array is lost
-    #[arg(long, value_name = "SERIAL", requires = "reboot")]
+    #[arg(long, value_name = "DISK", value_parser = serial, requires = "reboot")]
     pub(super) overwrite: Vec<String>,
     /// Level `erase`: also erase all of that disk. Give its serial number again
-    #[arg(long, value_name = "SERIAL", requires = "overwrite")]
+    #[arg(long, value_name = "DISK", value_parser = serial, requires = "overwrite")]
     pub(super) erase: Option<String>,
     /// This host's IP address, as the machine reaches it. Default: the one that leads to the BMC
     #[arg(long, value_name = "IP")]
