@@ -7,8 +7,9 @@ use bessemer_domain::migrate::log::MissingEvents;
 use bessemer_domain::{FeatureLevel, Revision};
 
 /// The remedy for a member whose stored data is damaged.
-pub(crate) const REMEDY: &str = "keep a copy of the data directory, then restore this member from another one (`bessemer cluster \
-                                 remove ID`, empty the directory, `bessemer cluster add`), or from a backup (`bessemer cluster restore`)";
+pub(crate) const REMEDY: &str = "move the data directory aside and keep it. Then run `bessemer cluster remove ID` on another \
+                                 host, and `bessemer init` again on this one (`bessemer cluster add` on a hand-configured \
+                                 site). Without other hosts, restore a backup with `bessemer init --restore`";
 
 /// The ledger could not be opened.
 #[derive(Debug, thiserror::Error)]

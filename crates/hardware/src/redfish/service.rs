@@ -498,11 +498,15 @@ const TLS_FAILURES: [(&[&str], &str); 4] = [
     ),
 ];
 
+/// The advice for an address at which nothing accepts a connection.
+const OWN_ADDRESS: &str = "check that this is the address of the BMC, not of the machine's operating \
+                           system, and that the conductor's host can reach it";
+
 /// The error for a request without a complete response.
 pub(super) fn unanswered(request: &Request, error: reqwest::Error) -> HardwareError {
     if error.is_timeout() && error.is_connect() {
-        return request
-            .failed("no connection in time (see driver_info.redfish_connect_timeout)", true);
+        let slow = "a slow BMC needs driver_info.redfish_connect_timeout";
+        return request.failed(format!("no connection in time; {OWN_ADDRESS}; {slow}"), true);
     }
     if error.is_timeout() {
         let text = "no answer in time (see driver_info.redfish_request_timeout)";
@@ -512,6 +516,7 @@ pub(super) fn unanswered(request: &Request, error: reqwest::Error) -> HardwareEr
     let words = request.masked(&chain(&error));
     match TLS_FAILURES.iter().find(|(texts, _)| texts.iter().any(|text| words.contains(text))) {
         Some((_, cause)) => request.failed(format!("{words}; {cause}"), false),
+        None if error.is_connect() => request.failed(format!("{words}; {OWN_ADDRESS}"), true),
         None => request.failed(words, !error.is_builder()),
     }
 }

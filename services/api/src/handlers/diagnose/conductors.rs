@@ -70,7 +70,7 @@ pub(super) fn conductors(seen: &Observations) -> Vec<Finding> {
             ),
             1 => subject.warn(
                 format!("one conductor drives {nodes} with driver `{driver}`{of_group}: no other conductor can take over"),
-                resume.unwrap_or_else(|| "start a second one".to_owned()),
+                resume.unwrap_or_else(|| "add a host, which runs a second one; `bessemer host join-token` prints the command".to_owned()),
             ),
             _ => {}
         }

@@ -85,7 +85,8 @@ pub(super) fn certificate(
     now: SystemTime,
 ) {
     let Some(expires_at) = expires_at.and_then(|at| SystemTime::try_from(*at).ok()) else { return };
-    let advice = "`bessemer pki issue` issues a new one, which is loaded without a restart";
+    let advice = "the host manager renews it, so read `journalctl -u bessemer-host` on that host; on a site \
+                  without `bessemer init`, run `bessemer pki issue`";
     match expires_at.duration_since(now) {
         Ok(left) if left < RENEW_BEFORE => {
             let left = quantity::duration(left);
