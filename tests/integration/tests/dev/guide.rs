@@ -3,7 +3,9 @@
 //!
 //! An HTML comment before a command block controls the test. `<!-- not run: REASON -->` skips the
 //! block. `<!-- first: COMMANDS -->` sets up its preconditions, such as existing machines or steps
-//! that the surrounding text describes.
+//! that the surrounding text describes. `<!-- fails -->` expects the block to fail.
+//!
+//! A `text` fence right after a block is its output, and is compared with the real one.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,7 +16,8 @@ use std::time::Duration;
 use bessemer_testkit::{PartitionedImage, Process, binary, root_file_system};
 use tokio::process::Command;
 
-use super::{Dev, said};
+use super::Dev;
+use crate::shown_output::missing_line;
 
 /// The timeout of one block, long enough for many nodes on a busy host.
 const BLOCK_LIMIT: Duration = Duration::from_secs(180);
@@ -74,6 +77,10 @@ struct Block {
     first: String,
     /// The reason for skipping the block.
     not_run: Option<String>,
+    /// Whether the block shows a mistake.
+    fails: bool,
+    /// The output that the page shows.
+    output: String,
 }
 
 fn repository_root() -> PathBuf {
@@ -108,8 +115,17 @@ fn blocks(text: &str) -> Vec<Block> {
     let mut comment: Option<String> = None;
     let mut is_inside = false;
     let mut before = "";
+    // Inside a fence: whether it is the output of the last block.
+    let mut fence = None;
     for (number, line) in (1..).zip(text.lines()) {
-        if line.starts_with("<!--") || comment.is_some() {
+        if line.starts_with("```") {
+            fence = fence.is_none().then_some(is_inside && line == "```text");
+            is_inside = false;
+        } else if let Some(is_output) = fence {
+            if is_output {
+                writeln!(blocks.last_mut().unwrap().output, "{line}").unwrap();
+            }
+        } else if line.starts_with("<!--") || comment.is_some() {
             let said = comment.get_or_insert_default();
             said.push_str(line);
             said.push('\n');
@@ -149,6 +165,7 @@ fn note(block: &mut Block, comment: &str) {
     if let Some(commands) = comment.strip_prefix("first:") {
         block.first = commands.to_owned();
     }
+    block.fails |= comment == "fails";
 }
 
 /// A user's shell, in a directory with the files that the documents mention.
@@ -178,9 +195,9 @@ impl Terminal {
         Self { home: home.to_owned(), api: api.to_owned() }
     }
 
-    /// Runs a script, and returns its output on failure. Root-only directories are remapped below
-    /// the home directory.
-    async fn run_script(&self, script: &str) -> Result<(), String> {
+    /// Runs a script, and returns whether it succeeded, and what a terminal would show. Root-only
+    /// directories are remapped below the home directory.
+    async fn run_script(&self, script: &str) -> (bool, String) {
         let home = self.home.display();
         let script = script
             .replace("/srv/", &format!("{home}/srv/"))
@@ -188,7 +205,7 @@ impl Terminal {
         let programs = binary("bessemer").parent().unwrap().display().to_string();
         let path = std::env::var("PATH").unwrap();
         let execution = Command::new("bash")
-            .args(["-euo", "pipefail", "-c", &script])
+            .args(["-euo", "pipefail", "-c", &format!("exec 2>&1\n{script}")])
             .current_dir(&self.home)
             .env("PATH", format!("{programs}:{path}:/usr/sbin:/sbin"))
             .env("BESSEMER_API", &self.api)
@@ -196,17 +213,10 @@ impl Terminal {
             .stdin(std::process::Stdio::null())
             .kill_on_drop(true)
             .output();
-        match tokio::time::timeout(BLOCK_LIMIT, execution).await {
-            Ok(Ok(output)) if output.status.success() => Ok(()),
-            Ok(Ok(output)) => Err(format!(
-                "{}\n{}{}",
-                output.status,
-                String::from_utf8_lossy(&output.stdout),
-                said(&output)
-            )),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("it takes more than {} s", BLOCK_LIMIT.as_secs())),
-        }
+        let output = tokio::time::timeout(BLOCK_LIMIT, execution).await;
+        let output = output.unwrap_or_else(|_| panic!("this takes too long:\n{script}")).unwrap();
+        let shown = String::from_utf8_lossy(&output.stdout).replace(&home.to_string(), "");
+        (output.status.success(), shown)
     }
 }
 
@@ -214,17 +224,23 @@ impl Terminal {
 async fn follow(name: &str, text: &str, terminal: &Terminal) -> usize {
     let blocks = blocks(text);
     let mut complaints = String::new();
-    for Block { line, script, first, not_run } in &blocks {
+    for Block { line, script, first, not_run, fails, output } in &blocks {
         if let Some(reason) = not_run {
             println!("{name}:{line} is not run: {reason}");
             continue;
         }
-        for (what, script) in [("what comes first", first), ("the block", script)] {
-            let began = std::time::Instant::now();
-            if let Err(said) = terminal.run_script(script).await {
-                writeln!(complaints, "{name}:{line}, {what}:\n{script}{said}\n").unwrap();
-            }
-            println!("{name}:{line}, {what}: {:?}", began.elapsed());
+        if let (false, shown) = terminal.run_script(first).await {
+            writeln!(complaints, "{name}:{line}, what comes first fails:\n{first}{shown}").unwrap();
+        }
+        let began = std::time::Instant::now();
+        let (succeeded, shown) = terminal.run_script(script).await;
+        let transcript = format!("{name}:{line}, {:?}:\n{script}-----\n{shown}", began.elapsed());
+        println!("{transcript}");
+        if succeeded == *fails {
+            let result = if succeeded { "succeeds" } else { "fails" };
+            writeln!(complaints, "{transcript}----- the block {result}\n").unwrap();
+        } else if let Some(missing) = missing_line(output, &shown) {
+            writeln!(complaints, "{transcript}----- the output lacks: {missing}\n").unwrap();
         }
     }
     assert!(complaints.is_empty(), "{complaints}");

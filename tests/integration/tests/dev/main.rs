@@ -5,6 +5,7 @@ mod confirm;
 mod guide;
 mod newcomer;
 mod sdk;
+mod shown_output;
 
 use std::path::Path;
 use std::process::{Output, Stdio};
