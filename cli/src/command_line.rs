@@ -47,7 +47,7 @@ Exit codes:
   2  wrong usage, or the request was refused: nothing has changed
      (with several nodes: on those that refused it)
   3  --timeout passed; the operation continues
-  4  no member responds, or there is no quorum";
+  4  no API service responds, or there is no quorum";
 
 /// Provisions bare metal: enrolls machines, deploys images and records their history.
 #[derive(Debug, Parser)]
@@ -61,7 +61,7 @@ pub(crate) struct CommandLine {
 
 #[derive(Debug, clap::Args)]
 struct Global {
-    /// URL of a member of the cluster; repeatable, or separated by commas [default: that of the
+    /// URL of an API service; repeatable, or separated by commas [default: that of the
     /// context, or http://127.0.0.1:6385]
     #[arg(
         long,
@@ -521,7 +521,7 @@ mod tests {
     #[test]
     fn help_lists_exit_codes() {
         let help = CommandLine::command().render_help().to_string();
-        assert!(help.contains("4  no member responds, or there is no quorum"), "{help}");
+        assert!(help.contains("4  no API service responds, or there is no quorum"), "{help}");
     }
 
     #[test]

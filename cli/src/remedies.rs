@@ -9,7 +9,7 @@ pub(crate) const fn as_command(remedy: Remedy) -> &'static str {
         }
         Remedy::PreviewAgain => "--dry-run prints the current facts for --expect",
         Remedy::FollowOperation => {
-            "`bessemer operation show ID --wait` has its result; a new order needs a new --command-id"
+            "`bessemer operation show ID --wait` has its result; a new operation needs a new --command-id"
         }
         Remedy::ReleaseHold => {
             "review `bessemer cluster holds`, then run `bessemer cluster release`"
@@ -32,6 +32,8 @@ pub(crate) const fn as_command(remedy: Remedy) -> &'static str {
         }
         Remedy::OmitBootWait => "omit --wait-for-boot; for a rebuild, add --reset boot-wait",
         Remedy::ConfigureNetwork => "`bessemer node validate` checks the node's ports and networks",
-        Remedy::CheckServices => "the member is up; `bessemer doctor` shows which service is not",
+        Remedy::CheckServices => {
+            "the API service is up; `bessemer doctor` shows which service is not"
+        }
     }
 }

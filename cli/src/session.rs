@@ -135,7 +135,7 @@ impl Session {
         let (transport, token) = (credentials.transport()?, credentials.token()?);
         if token.is_some() && !transport.is_secure() {
             return Err(Failure::refused("a token requires TLS").hint(
-                "--ca-file or BESSEMER_CA_FILE names the authority of the cluster's certificates",
+                "--ca-file or BESSEMER_CA_FILE names the authority of the site's certificates",
             ));
         }
         let client = client(&transport, token.as_deref(), api)?.with_actor(actor);
@@ -248,7 +248,9 @@ pub(crate) fn hint(refusal: &Refusal) -> Option<&'static str> {
     }
     let is_of = |kind: &str| refusal.metadata.get("kind").is_some_and(|of| of == kind);
     Some(match refusal.reason.as_str() {
-        _ if refusal.code == Code::Unimplemented => "the member is older than this CLI; upgrade it",
+        _ if refusal.code == Code::Unimplemented => {
+            "the API service is older than this CLI; upgrade it"
+        }
         "UNAUTHENTICATED" => {
             "authenticate with --token-file, BESSEMER_TOKEN, or --certificate-file and --key-file"
         }
@@ -268,7 +270,7 @@ pub(crate) fn hint(refusal: &Refusal) -> Option<&'static str> {
             "`bessemer conductor list` shows the conductors; --force drains it anyway"
         }
         "CONSOLE_IN_USE" => "--take-over disconnects the current user",
-        "MEMBER_NOT_FOUND" | "MEMBER_TAKEN" => "`bessemer cluster status` shows the members",
+        "MEMBER_NOT_FOUND" | "MEMBER_TAKEN" => "`bessemer cluster status` shows the API services",
         "MEMBER_NOT_READY" => {
             "`bessemer cluster status` shows its progress; `promote --wait` waits for it"
         }

@@ -7,20 +7,20 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: No member of the API knows a leader
-          description: Nothing can be asked of the cluster, and no step ends. Are a majority of the members up, and do they reach one another?
+          summary: No API service knows a leader
+          description: The site accepts no requests, and no step ends. Are a majority of the API services up, and do they reach one another?
       - alert: BessemerMemberDown
         expr: up{job="bessemer-api"} == 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: Member {{ $labels.instance }} does not answer
+          summary: API service {{ $labels.instance }} does not answer
       - alert: BessemerMemberBehind
         expr: max by (member) (bessemer_api_raft_member_lag) > 5000
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Member {{ $labels.member }} lacks {{ $value }} log entries
+          summary: API service {{ $labels.member }} lacks {{ $value }} log entries
       - alert: BessemerMemberDiskLow
         expr: >-
           bessemer_api_disk_free_bytes < 0.1 * bessemer_api_disk_size_bytes
@@ -28,15 +28,15 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Member {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space
-          description: A member exits when its disk is full. Free space on the file system of its data directory.
+          summary: API service {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space
+          description: An API service exits when its disk is full. Free space on the file system of its data directory.
       - alert: BessemerCommitsSlow
         expr: histogram_quantile(0.99, sum by (le) (rate(bessemer_api_commit_seconds_bucket[5m]))) > 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: One command in a hundred takes longer than a second to be committed
-          description: Look at the disks of the members, which flush every command, and at the network between them.
+          description: Look at the disks of the API services, which flush every command, and at the network between them.
       - alert: BessemerNodesLate
         expr: max(bessemer_api_nodes_waiting_late) > 0
         for: 10m
@@ -89,7 +89,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Events of conductor {{ $labels.instance }} have not all been published for {{ $value | humanizeDuration }}
-          description: Nothing is lost, the stream is completed from the ledger. Is NATS up?
+          description: Nothing is lost, the stream is completed from the stored events. Is NATS up?
       - alert: BessemerClockWrong
         expr: abs(bessemer_api_clock_timestamp_seconds - timestamp(bessemer_api_clock_timestamp_seconds)) > 15
         for: 1m

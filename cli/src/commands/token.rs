@@ -123,7 +123,7 @@ impl Issue {
                 .hint("`bessemer pki issue` issues certificates")
             })?;
         let live_note = format!(
-            "note: the token is live: all members accept it now, {}. `bessemer token revoke {}` \
+            "note: the token is live: all API services accept it now, {}. `bessemer token revoke {}` \
              ends it, and --offline only prints a line for token_file",
             valid_for.map_or_else(
                 || "with no expiry".to_owned(),
@@ -154,7 +154,7 @@ impl Issue {
         let note = if is_recorded {
             "No token_file needs its line"
         } else {
-            "It is valid only after you add this line to the token_file of every member"
+            "It is valid only after you add this line to the token_file of every API service"
         };
         eprintln!("\n{note}:\n\n{}", new.line);
         Ok(())

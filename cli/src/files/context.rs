@@ -83,7 +83,7 @@ impl ContextCommand {
             Self::Save { name } => {
                 if given.api.is_empty() {
                     return Err(Failure::refused(
-                        "--api is missing; give the URLs of the cluster's members",
+                        "--api is missing; give the URLs of the site's API services",
                     ));
                 }
                 all.current.get_or_insert_with(|| name.clone());

@@ -68,7 +68,7 @@ where
                 && let Some(own) = guard.site().cluster_id.as_ref().filter(|own| *own != wanted)
             {
                 // Unavailable, so that the client tries its next address.
-                let message = format!("this server belongs to cluster {own}, not to {wanted}");
+                let message = format!("this server belongs to site {own}, not to {wanted}");
                 return Ok(Status::unavailable(message).into_http());
             }
             let token = text(&parts.headers, AUTHORIZATION.as_str()).and_then(bearer);

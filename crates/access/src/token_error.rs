@@ -9,7 +9,7 @@ use crate::oidc::ALGORITHMS;
 pub(crate) enum TokenError {
     #[error("the token has been revoked")]
     Revoked,
-    #[error("the token is not in this service's token_file or the ledger, or has expired")]
+    #[error("the token is not in this service's token_file or the site's data, or has expired")]
     Unknown,
     #[error("the token has no name in `{claim}`, the name_claim")]
     NoName { claim: String },
@@ -21,7 +21,7 @@ pub(crate) enum TokenError {
     Identity { error: InvalidIdentity },
     #[error(
         "{issuer} did not return its signing keys, so the token cannot be verified; see the \
-         member's log"
+         API service's log"
     )]
     NoKeys { issuer: String },
     #[error("the token is signed with key `{id}`, which {issuer} does not have")]

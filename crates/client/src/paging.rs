@@ -76,7 +76,8 @@ pub(crate) fn selector_ignored() -> Error {
     Error::Refused(Box::new(Refusal {
         code: tonic::Code::FailedPrecondition,
         reason: "FILTER_IGNORED".to_owned(),
-        message: "the member does not support this selector; upgrade all members".to_owned(),
+        message: "the API service does not support this selector; upgrade all API services"
+            .to_owned(),
         metadata: [("field".to_owned(), "filter.selector".to_owned())].into(),
     }))
 }

@@ -58,7 +58,7 @@ impl<Q: Clone, A> Resuming<Q, A> {
                     return Ok(Some(message));
                 }
                 Ok(None) if !self.endless => return Ok(None),
-                Ok(None) => Status::unavailable("the member ended the stream"),
+                Ok(None) => Status::unavailable("the API service ended the stream"),
                 Err(status) => status,
             };
             if was_good {
@@ -177,7 +177,8 @@ impl Client {
         Box::pin(futures::stream::try_unfold(updates, move |mut updates| async move {
             match futures::TryStreamExt::try_next(&mut updates).await? {
                 Some(it) if wants_removed && !it.reports_removed => {
-                    let message = "the member ignored `report_removed`; upgrade all members";
+                    let message =
+                        "the API service ignored `report_removed`; upgrade all API services";
                     Err(tonic::Status::failed_precondition(message).into())
                 }
                 update => Ok(update.map(|it| (it, updates))),

@@ -47,14 +47,14 @@ impl Changed {
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum ChangeError {
     /// No such member.
-    #[error("no member {id}; the members are {}", list(members))]
+    #[error("no API service {id}; the API services are {}", list(members))]
     Unknown { id: MemberId, members: Vec<MemberId> },
-    #[error("member address `{address}` is not of the form HOST:PORT")]
+    #[error("the API service address `{address}` is not of the form HOST:PORT")]
     Address { address: String },
     /// The id or the address belongs to a member already.
     #[error(
-        "member {holder} has address {held}, {given} was given; \
-         remove member {holder} first, or add the new one under another id and address"
+        "API service {holder} has address {held}, {given} was given; \
+         remove API service {holder} first, or add the new one under another id and address"
     )]
     Taken {
         /// The conflicting member.
@@ -64,11 +64,11 @@ pub enum ChangeError {
         given: String,
     },
     /// The change requires a voter.
-    #[error("member {id} is a learner; promote it first")]
+    #[error("API service {id} is a learner; promote it first")]
     Learner { id: MemberId },
     /// The member has not caught up with the log.
     #[error(
-        "member {id} is not ready after {waited:?}: {}; retry when it has caught up",
+        "API service {id} is not ready after {waited:?}: {}; retry when it has caught up",
         behind(*up, *lag)
     )]
     Behind {
@@ -79,7 +79,7 @@ pub enum ChangeError {
         lag: Option<u64>,
         waited: Duration,
     },
-    #[error("member {id} is the last voter and cannot be removed")]
+    #[error("API service {id} is the last voter and cannot be removed")]
     LastVoter { id: MemberId },
     /// The voters would have no quorum after the change.
     #[error(
@@ -104,7 +104,7 @@ pub enum ChangeError {
     )]
     TimedOut { waited: Duration, waits_for: String },
     /// This member has failed or was shut down.
-    #[error("this member has stopped: {reason}")]
+    #[error("this API service has stopped: {reason}")]
     Stopped { reason: String },
 }
 
@@ -150,7 +150,7 @@ impl Group {
                         return Err(ChangeError::Taken {
                             holder: *holder,
                             held: held.clone(),
-                            given: format!("member {id} at {address}"),
+                            given: format!("API service {id} at {address}"),
                         });
                     }
                     None => group.addresses.insert(*id, address.clone()),
@@ -264,9 +264,9 @@ mod tests {
     fn rejects_invalid_changes() {
         let group = group(&[1, 2], &[3]);
         let refused = |change: Change| group.after(&change).unwrap_err().to_string();
-        assert!(refused(add(2, "h9:1")).contains("member 2 has address h2:1"));
-        assert!(refused(add(9, "h2:1")).contains("member 2 has address h2:1"));
-        assert_eq!(refused(promote(9)), "no member 9; the members are 1, 2, 3");
+        assert!(refused(add(2, "h9:1")).contains("API service 2 has address h2:1"));
+        assert!(refused(add(9, "h2:1")).contains("API service 2 has address h2:1"));
+        assert_eq!(refused(promote(9)), "no API service 9; the API services are 1, 2, 3");
         assert!(refused(Change::TransferLeader { id: MemberId(3) }).contains("is a learner"));
         for address in ["", "h", ":1", "h:", "h:0", "h:65536", "http://h:1", "h h:1", "::1:1"] {
             assert!(refused(add(9, address)).contains("HOST:PORT"), "{address}");

@@ -31,7 +31,7 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     }
     let unknown = |error| {
         io::Error::other(format!(
-            "{} has an unknown format ({error}); upgrade this member",
+            "{} has an unknown format ({error}); upgrade this API service",
             path.display()
         ))
     };

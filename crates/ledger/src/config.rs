@@ -88,7 +88,7 @@ impl Config {
     pub(crate) fn check(&self) -> Result<(), OpenError> {
         let refuse = |reason: String| Err(OpenError::Config { reason });
         if !self.members.contains_key(&self.member_id) {
-            return refuse(format!("member {} is not among `members`", self.member_id));
+            return refuse(format!("API service {} is not among `members`", self.member_id));
         }
         if self.election_timeout.start <= self.heartbeat_interval * 2 {
             return refuse(format!(

@@ -41,7 +41,7 @@ pub(crate) fn check_whole(dir: &Path) -> io::Result<()> {
     if dir.join(RESTORING).exists() {
         return Err(io::Error::other(
             "a backup is being restored into it; if that was interrupted, move the directory's \
-             contents away and restore again. An interrupted recovery has saved the member's data \
+             contents away and restore again. An interrupted recovery has saved the API service's data \
              there, in the newest before-recovery-*.backup",
         ));
     }

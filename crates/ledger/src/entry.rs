@@ -129,7 +129,7 @@ pub(crate) struct Conversion {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BatchError {
     #[error(
-        "format {format} of a batch of commands is unknown, {CONVERSION} is the newest known; upgrade this member"
+        "format {format} of a batch of commands is unknown, {CONVERSION} is the newest known; upgrade this API service"
     )]
     Format { format: u8 },
     #[error("a batch of commands ends early")]

@@ -15,7 +15,7 @@ pub(crate) const REMEDY: &str = "move the data directory aside and keep it. Then
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The configuration is invalid.
-    #[error("ledger configuration: {reason}")]
+    #[error("API service configuration: {reason}")]
     Config { reason: String },
     /// The data directory cannot be used.
     #[error("cannot use the data directory {}", path.display())]
@@ -28,7 +28,7 @@ pub enum OpenError {
     Store(#[from] StoreError),
     /// The cluster's feature level is higher than this version supports.
     #[error(
-        "the cluster uses feature level {level}, this version supports {supported}; upgrade this member"
+        "the site uses feature level {level}, this version supports {supported}; upgrade this API service"
     )]
     TooOld { level: FeatureLevel, supported: FeatureLevel },
     /// The data is an earlier release's, and cannot be converted.
@@ -65,9 +65,7 @@ pub enum StoreError {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
     /// No leader was found in time. A retry with the same command ids is safe.
-    #[error(
-        "no leader of the cluster was found within {waited:?}; retry with the same command ids"
-    )]
+    #[error("no leader was found within {waited:?}; retry with the same command ids")]
     NoLeader { waited: Duration },
     /// The commands may still be committed. A retry with the same command ids is safe.
     #[error("the commands were not committed within {waited:?}; retry with the same command ids")]
@@ -84,7 +82,7 @@ pub enum ProposeError {
     TooDeep { levels_max: usize },
 
     /// This member has failed or was shut down.
-    #[error("this member has stopped: {reason}")]
+    #[error("this API service has stopped: {reason}")]
     Stopped { reason: String },
 }
 
@@ -95,7 +93,7 @@ pub enum ReadError {
     #[error("no leader confirmed the read within {waited:?}; retry, or accept a stale read")]
     NoLeader { waited: Duration },
     /// This member has failed or was shut down.
-    #[error("this member has stopped: {reason}")]
+    #[error("this API service has stopped: {reason}")]
     Stopped { reason: String },
 }
 
@@ -106,7 +104,7 @@ pub enum WatchError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// This member has stopped; watch another one.
-    #[error("the member has stopped; resume after revision {resume_after} at another one")]
+    #[error("the API service has stopped; resume after revision {resume_after} at another one")]
     Stopped {
         /// The last revision that was delivered.
         resume_after: Revision,
@@ -122,6 +120,6 @@ pub enum SnapshotError {
     )]
     TimedOut { waited: Duration },
     /// This member has stopped.
-    #[error("this member has stopped: {reason}")]
+    #[error("this API service has stopped: {reason}")]
     Stopped { reason: String },
 }

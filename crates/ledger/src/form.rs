@@ -64,7 +64,7 @@ enum Verdict {
 enum FormError {
     #[error(transparent)]
     Address(#[from] BadAddress),
-    #[error("member {id} to join: {}", status.message())]
+    #[error("API service {id} to join: {}", status.message())]
     Peer { id: MemberId, status: Status },
     #[error(transparent)]
     Admission(#[from] io::Error),
@@ -106,7 +106,7 @@ impl Bootstrap {
             is_closed = async { self.leadership.wait_for(|leads| *leads).await.is_err() } => if is_closed { return; },
             }
             if let Err(refused) = self.name().await {
-                tracing::warn!(?refused, "the cluster has no identity yet");
+                tracing::warn!(?refused, "the site has no identity yet");
                 tokio::time::sleep(RETRY).await;
             }
         }
@@ -129,9 +129,9 @@ impl Bootstrap {
             }
             match verdict(&roles, founder) {
                 Verdict::Form if self.cluster_id.is_some() => {
-                    return self.identity.refuse("cluster_id is set, but no member has that cluster's data: restore a backup \
+                    return self.identity.refuse("cluster_id is set, but no API service has that site's data: restore a backup \
                          (`bessemer init --restore`, `bessemer cluster restore`), or remove \
-                         cluster_id to found a new cluster".to_owned());
+                         cluster_id to found a new site".to_owned());
                 }
                 Verdict::Form => match self.found().await {
                     Ok(()) => return,
@@ -144,7 +144,7 @@ impl Bootstrap {
                 Verdict::Lost => {
                     let id = self.route.member_id;
                     return self.identity.refuse(format!(
-                        "member {id} is a voter of the cluster, but its data directory is empty: it has lost its vote and its log. Remove it (`bessemer cluster remove {id}`) and add it again, with an empty directory; on a host that `bessemer init` set up, repeat `init`"
+                        "API service {id} is a voter of the site, but its data directory is empty: it has lost its vote and its log. Remove it (`bessemer cluster remove {id}`) and add it again, with an empty directory; on a host that `bessemer init` set up, repeat `init`"
                     ));
                 }
                 Verdict::Wait(what) => self.identity.waits_for(what),
@@ -227,16 +227,16 @@ fn verdict(roles: &BTreeMap<MemberId, Result<Role, Status>>, is_first: bool) -> 
     let waits: Vec<_> = roles
         .iter()
         .filter_map(|(id, told)| match told {
-            Ok(Role::Unconfirmed) => Some(format!("member {id} to find a leader")),
+            Ok(Role::Unconfirmed) => Some(format!("API service {id} to find a leader")),
             Ok(_) => None,
-            Err(status) => Some(format!("a response from member {id} ({})", status.message())),
+            Err(status) => Some(format!("a response from API service {id} ({})", status.message())),
         })
         .collect();
     match (waits.is_empty(), is_first) {
         (false, _) => Verdict::Wait(waits.join(", ")),
         (true, true) => Verdict::Form,
         (true, false) => {
-            Verdict::Wait("the member with the lowest id to form the cluster".to_owned())
+            Verdict::Wait("the API service with the lowest id to form the site".to_owned())
         }
     }
 }
@@ -323,7 +323,7 @@ mod tests {
         ];
         for told in cases {
             let Verdict::Wait(what) = verdict(&roles(&told), true) else { panic!("{told:?}") };
-            assert!(what.contains("member 3"), "{what}");
+            assert!(what.contains("API service 3"), "{what}");
         }
     }
 

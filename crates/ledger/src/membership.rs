@@ -88,7 +88,7 @@ impl Changer {
             let nodes = known.map(|(id, address)| (id, MemberAddress { address })).collect();
             let change = self.route.raft.change_membership(ChangeMembers::SetNodes(nodes), true);
             if let Ok(Err(error)) = tokio::time::timeout(CHANGE_TIMEOUT, change).await {
-                tracing::warn!(%error, "cannot record the members' new addresses yet");
+                tracing::warn!(%error, "cannot record the new addresses of the API services yet");
             }
         }
         false
@@ -279,7 +279,7 @@ impl Changer {
         };
         // The retry checks the leader in either case.
         let _ = tokio::time::timeout_at(until, followed).await;
-        Err(AttemptError::Transient(format!("member {to} to become leader")))
+        Err(AttemptError::Transient(format!("API service {to} to become leader")))
     }
 
     /// Appends the membership to the log, and waits for the commit.
@@ -326,7 +326,7 @@ impl Changer {
             let mut request = Request::new(message);
             request.set_timeout(NOTICE_TIMEOUT);
             if let Err(status) = client.notice_removal(request).await {
-                tracing::info!(%id, reason = status.message(), "cannot notify the removed member");
+                tracing::info!(%id, reason = status.message(), "cannot notify the removed API service");
             }
         });
     }

@@ -115,7 +115,7 @@ impl Proposer {
         match tokio::time::timeout(self.timeout * 2, proposing).await {
             Ok(Some(answer)) => answer,
             Ok(None) => Err(Refused::Failed(ProposeError::Stopped {
-                reason: "the ledger is shut down".to_owned(),
+                reason: "the API service has shut down".to_owned(),
             })),
             Err(_) => Err(Refused::Failed(ProposeError::TimedOut { waited: self.timeout * 2 })),
         }
@@ -269,7 +269,7 @@ impl Worker {
         let response = client.forward(request).await.map_err(|status| classify(&status))?;
         let response = response.into_inner();
         let outcomes = serde_json::from_slice(&response.outcomes).map_err(|error| {
-            Failure::Stopped(format!("this member cannot read the leader's outcomes: {error}"))
+            Failure::Stopped(format!("this API service cannot read the leader's outcomes: {error}"))
         })?;
         let applied = Applied { outcomes, revision: Revision(response.revision) };
         let log_index = response.log_index;

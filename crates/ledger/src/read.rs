@@ -62,7 +62,7 @@ impl Reader {
         if self.is_alone() {
             return Ok(());
         }
-        let stopped = || ReadError::Stopped { reason: "the ledger is shut down".to_owned() };
+        let stopped = || ReadError::Stopped { reason: "the API service has shut down".to_owned() };
         let (answer, answered) = oneshot::channel();
         self.queue.send(answer).await.map_err(|_| stopped())?;
         answered.await.unwrap_or_else(|_| Err(stopped()))

@@ -65,6 +65,6 @@ impl Removal {
 /// The error message of a removed member.
 pub(crate) fn removed(id: MemberId) -> String {
     format!(
-        "member {id} was removed from the cluster; stop it, and empty its directory before it is added again"
+        "API service {id} was removed from the site; stop it, and empty its directory before it is added again"
     )
 }

@@ -114,7 +114,7 @@ impl Route {
 pub(crate) fn classify(status: &Status) -> Failure {
     match status.code() {
         Code::InvalidArgument => Failure::Stopped(format!(
-            "the leader cannot decode this member's request: {}",
+            "the leader cannot decode this API service's request: {}",
             status.message()
         )),
         _ => Failure::Transient,

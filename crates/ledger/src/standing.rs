@@ -73,7 +73,7 @@ impl MemberIdentity {
         {
             return Err(OpenError::Config {
                 reason: format!(
-                    "member_id is {member_id}, but {} is the directory of member {}",
+                    "member_id is {member_id}, but {} is the directory of API service {}",
                     dir.display(),
                     recorded.member_id
                 ),
@@ -81,7 +81,7 @@ impl MemberIdentity {
         }
         let admission = match recorded {
             Some(_) => Admission::Admitted,
-            None => Admission::Waits("the other members to respond".to_owned()),
+            None => Admission::Waits("the other API services to respond".to_owned()),
         };
         Ok(Self {
             dir: dir.into(),
@@ -130,7 +130,7 @@ impl MemberIdentity {
     pub(crate) fn waits_for(&self, what: String) {
         self.admission.send_if_modified(|admission| match admission {
             Admission::Waits(before) if *before != what => {
-                tracing::warn!(member.id = %self.member_id, "not admitted to the cluster yet: waiting for {what}");
+                tracing::warn!(member.id = %self.member_id, "not admitted to the site yet: waiting for {what}");
                 *before = what;
                 true
             }
@@ -149,7 +149,7 @@ impl MemberIdentity {
             && expected != found
         {
             let dir = self.dir.display();
-            self.refuse(format!("cluster_id is {expected}, but {dir} holds cluster {found}"));
+            self.refuse(format!("cluster_id is {expected}, but {dir} holds site {found}"));
         }
     }
 
@@ -162,7 +162,9 @@ impl MemberIdentity {
 /// The member to which a data directory belongs.
 pub(crate) fn owner_of(dir: &Path) -> io::Result<MemberId> {
     let stored = read(&dir.join(FILE))?;
-    stored.map(|it| it.member_id).ok_or_else(|| io::Error::other("it holds no member's data"))
+    stored
+        .map(|it| it.member_id)
+        .ok_or_else(|| io::Error::other("it holds no data of an API service"))
 }
 
 fn read(path: &Path) -> io::Result<Option<Identity>> {
@@ -173,13 +175,13 @@ fn read(path: &Path) -> io::Result<Option<Identity>> {
     };
     let stored: Identity = serde_json::from_slice(&bytes).map_err(|error| {
         io::Error::other(format!(
-            "{} is damaged ({error}); delete it, and the member writes it again",
+            "{} is damaged ({error}); delete it, and the API service writes it again",
             path.display()
         ))
     })?;
     if stored.format != FORMAT {
         return Err(io::Error::other(format!(
-            "format {} of {FILE} is unknown, {FORMAT} is known; upgrade this member",
+            "format {} of {FILE} is unknown, {FORMAT} is known; upgrade this API service",
             stored.format
         )));
     }
@@ -222,7 +224,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         MemberIdentity::open(dir.path(), MemberId(3)).unwrap().admit().unwrap();
         let error = MemberIdentity::open(dir.path(), MemberId(4)).unwrap_err().to_string();
-        assert!(error.contains("is the directory of member 3"), "{error}");
+        assert!(error.contains("is the directory of API service 3"), "{error}");
     }
 
     #[test]

@@ -91,11 +91,8 @@ pub fn summary(report: &v1::NodeEraseReport) -> Vec<(&'static str, String)> {
         ("Step", report.step.clone()),
         ("Required level", report.minimum_level.clone()),
         ("Tool", report.tool.clone()),
-        ("Ordered by", report.ordered_by.clone()),
-        (
-            "Performed by",
-            format!("conductor {} of cluster {}", report.conductor, report.cluster_id),
-        ),
+        ("Requested by", report.ordered_by.clone()),
+        ("Performed by", format!("conductor {} of site {}", report.conductor, report.cluster_id)),
         ("Started", quantity::instant(report.started_at.as_ref())),
         ("Finished", quantity::instant(report.finished_at.as_ref())),
         ("Event", format!("{}@{}", report.event_hash, report.revision)),

@@ -14,7 +14,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
     let number = |key: &str| data.get(key).and_then(Value::as_u64).unwrap_or_default();
     match kind {
         "cluster.restored" => {
-            format!("cluster was restored from a backup of revision {}", number("from_revision"))
+            format!("the site was restored from a backup of revision {}", number("from_revision"))
         }
         "cluster.feature_level_raised" => {
             format!("upgraded to feature level {}", number("to"))
@@ -34,7 +34,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
             let names: Vec<_> = steps.filter_map(|step| step["step"].as_str()).collect();
             format!("the agent added its steps: {}", names.join(", "))
         }
-        "cluster.initialised" => format!("cluster {} was formed", text("cluster_id")),
+        "cluster.initialised" => format!("site {} was formed", text("cluster_id")),
         "node.created" => {
             let driver = data.pointer("/spec/driver").and_then(Value::as_str).unwrap_or("?");
             format!("enrolled with driver {driver}")
@@ -128,7 +128,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
             Some(project) => format!("the lease of {project} ends with the deployment"),
             None => "no lease ends with the deployment".to_owned(),
         },
-        "node.held" => "held, because an upgrade decided its last order again".to_owned(),
+        "node.held" => "held, because an upgrade decided its last request again".to_owned(),
         "node.hold_released" => "released from its hold".to_owned(),
         "rollout.node_skipped" => format!("node {} skipped: {}", text("node"), text("reason")),
         "rollout.scheduled" => "runbooks and limits recorded".to_owned(),
@@ -172,8 +172,8 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "cluster.http_url_changed" => {
             format!("conductor {} serves HTTP at {}", text("conductor"), text("url"))
         }
-        "node.preview_confirmed" => "the order matches its preview".to_owned(),
-        "node.disks_previewed" => "the order is held to the disks of its preview".to_owned(),
+        "node.preview_confirmed" => "the operation matches its preview".to_owned(),
+        "node.disks_previewed" => "the operation is held to the disks of its preview".to_owned(),
         "node.root_volume_changed" => match data["volume"]["volume"]["disk"]["name"].as_str() {
             Some(id) => format!("the root volume is `{id}`"),
             None => "the root volume is deleted".to_owned(),
@@ -182,7 +182,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
         // Summaries have these texts, and must not have the ids of commands.
         "node.operation_started" => {
             let kind = serde_json::from_value::<OperationKind>(data["order"]["kind"].clone());
-            kind.map_or_else(|_| "order accepted".to_owned(), |it| format!("`{it}` accepted"))
+            kind.map_or_else(|_| "operation accepted".to_owned(), |it| format!("`{it}` accepted"))
         }
         "node.operation_ended" => {
             format!("operation {}", data["result"]["state"].as_str().unwrap_or("ended"))

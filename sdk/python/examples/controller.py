@@ -105,7 +105,7 @@ def main(context: str | None, api: str | None, name: str, resource_class: str, c
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("api", nargs="?", help="the members' URLs, separated by commas; they use no context")
+    parser.add_argument("api", nargs="?", help="the site's URLs, separated by commas; they use no context")
     parser.add_argument("--context", help="a context of the `bessemer` command")
     parser.add_argument("name", metavar="POOL")
     parser.add_argument("resource_class", metavar="RESOURCE_CLASS")

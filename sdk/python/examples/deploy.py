@@ -45,7 +45,7 @@ def main(context: str | None, api: str | None, name: str, image: str) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("api", nargs="?", help="the members' URLs, separated by commas; they use no context")
+    parser.add_argument("api", nargs="?", help="the site's URLs, separated by commas; they use no context")
     parser.add_argument("--context", help="a context of the `bessemer` command")
     parser.add_argument("name", help="the new node's name")
     parser.add_argument("image", help="a local file, or a URL such as file:///srv/disk.raw")

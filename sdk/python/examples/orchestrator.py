@@ -102,7 +102,7 @@ class Orchestrator:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("api", nargs="?", help="the members' URLs, separated by commas; they use no context")
+    parser.add_argument("api", nargs="?", help="the site's URLs, separated by commas; they use no context")
     parser.add_argument("--context", help="a context of the `bessemer` command")
     parser.add_argument("rollout", help="name or id")
     parser.add_argument("--drain", required=True)

@@ -70,10 +70,10 @@ async def main(args: argparse.Namespace) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("api", nargs="?", help="the members' URLs, separated by commas; they use no context")
+    parser.add_argument("api", nargs="?", help="the site's URLs, separated by commas; they use no context")
     parser.add_argument("--context", help="a context of the `bessemer` command")
     parser.add_argument("checkpoint", type=Path, help="the file to resume from, and to update")
-    parser.add_argument("--ca", type=Path, help="the cluster's certificate authority")
+    parser.add_argument("--ca", type=Path, help="the site's certificate authority")
     parser.add_argument("--token-file", type=Path, help="a token with the role `auditor`")
     parser.add_argument("--nats", metavar="URL", help="read the events from this NATS server")
     parser.add_argument("--nats-password-file", type=Path, help="a site's nats-subscriber-password")

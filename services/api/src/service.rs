@@ -86,7 +86,7 @@ pub enum StartError {
     #[error(transparent)]
     Oidc(#[from] InvalidOidc),
     /// The ledger cannot be opened.
-    #[error("cannot open the ledger")]
+    #[error("cannot open the API service's data")]
     Ledger(#[from] OpenError),
 }
 
@@ -94,7 +94,7 @@ pub enum StartError {
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The ledger has failed permanently.
-    #[error("the ledger has failed: {reason}")]
+    #[error("the API service's data store has failed: {reason}")]
     Ledger { reason: String },
     /// The listener failed.
     #[error("the server has failed")]
@@ -160,7 +160,7 @@ impl Parts {
                 .is_ok_and(|it| !it.host().is_empty() && (it.port().is_some() || it.host() == it))
             {
                 let reason = format!(
-                    "has the address `{}` for member {}; give HOST:PORT",
+                    "has the address `{}` for API service {}; give HOST:PORT",
                     member.address, member.id
                 );
                 return Err(StartError::Config { field: "members", reason });

@@ -48,7 +48,7 @@ pub enum Error {
     Upload { url: String, reason: String },
     #[error("cannot keep the stream within nats.limit_mib: {0}")]
     Trim(async_nats::Error),
-    #[error("the stream is full, and new events wait in the ledger: {0}")]
+    #[error("the stream is full, and new events wait in the site's history: {0}")]
     StreamFull(String),
     #[error(
         "the site has host {id} at {recorded}, and `init --move` gave {given} here; run it with the \

@@ -267,7 +267,7 @@ def test_unusable_variables(user):
     for name in ("API", "CA_FILE", "CERTIFICATE_FILE", "KEY_FILE", "TOKEN_FILE", "CLUSTER_ID"):
         user.refuses(f"BESSEMER_{name} is empty", {f"BESSEMER_{name}": ""})
     for url in ("127.0.0.4:6385", "http://", f"{PLAIN},", "http://a b", "http://[::1"):
-        user.refuses(r"\(from BESSEMER_API\) is not a member's URL", {"BESSEMER_API": url})
+        user.refuses(r"\(from BESSEMER_API\) is not an API URL", {"BESSEMER_API": url})
     user.refuses("BESSEMER_CLUSTER_ID is not a UUID", {"BESSEMER_CLUSTER_ID": "7"})
     user.refuses(r"`x` \(from BESSEMER_CONTEXT\); .* has one, plain, two", {"BESSEMER_CONTEXT": "x"})
     user.refuses("no context ``", {}, context="")

@@ -121,7 +121,7 @@ def test_host_by_host(site, cluster, leader_first):
 
 def _names_last_step(site: UpgradedSite, upgraded: Sequence[str], last: str) -> bool:
     status = "".join(site.cluster.cli("cluster", "status", members=[it]) for it in upgraded)
-    waiting = f"member {site.cluster.member_id(last)} to run version"
+    waiting = f"API service {site.cluster.member_id(last)} to run version"
     check_contains(status, waiting if "Waits for" in status else "bessemer cluster upgrade", "the status")
     return True
 
@@ -359,14 +359,14 @@ def _await_voter(site: UpgradedSite, missing: str) -> None:
     cluster = site.cluster
     present = site.others(missing)
     site.launch(site.new, *present, CACHE, CONDUCTOR)
-    text = f"member {cluster.member_id(missing)} to run version"
+    text = f"API service {cluster.member_id(missing)} to run version"
     cluster.wait_until(lambda: any(text in load.waits_for(cluster, it) for it in present), f"`{text}`")
     for member in present:
         site.await_status(member, "Waits for")
     site.await_status(cluster.leader(), "`bessemer cluster recover`")
     refusal = cluster.run("bessemer", "cluster", "upgrade", "--manual", env=cluster.client_env)
     assert refusal.returncode != 0, "`cluster upgrade` accepts a missing member"
-    assert f"member {cluster.member_id(missing)} at" in refusal.stderr, "the refusal of `cluster upgrade`"
+    assert f"API service {cluster.member_id(missing)} at" in refusal.stderr, "the refusal of `cluster upgrade`"
 
 
 def _settle(site: UpgradedSite, deployers: Sequence[Deployer]) -> None:

@@ -61,7 +61,7 @@ def refuse_without_member(site: Release) -> None:
     """A rollout would start at member 3, so only the hook objects to its absence."""
     site.kubectl("taint", "nodes", "--all", "reserved:NoSchedule")
     site.delete("pod", "bessemer-api-3")
-    refuse(site, {}, f"member 3 at {site.member_address(3)} does not respond")
+    refuse(site, {}, f"API service 3 at {site.member_address(3)} does not respond")
     site.kubectl("taint", "nodes", "--all", "reserved-")
     site.settle()
 

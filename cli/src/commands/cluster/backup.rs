@@ -161,8 +161,8 @@ async fn receive(
     let mut writer = BackupWriter::new(out, compresses);
     loop {
         let slice = slices.message().await.map_err(|status| {
-            Failure::failed(format!("the member interrupted the backup: {}", status.message()))
-                .hint("run the command again; another member can be asked with --api")
+            Failure::failed(format!("the API service interrupted the backup: {}", status.message()))
+                .hint("run the command again; another API service can be asked with --api")
         })?;
         let Some(slice) = slice else { break };
         if let Err(error) = writer.write(&slice.slice) {
@@ -185,12 +185,12 @@ fn show(session: &Session, file: &Path, header: &Header, size_bytes: u64) -> Res
     print(&fields(&[
         ("Backup", file.display().to_string()),
         ("Size", quantity::bytes(size_bytes)),
-        ("Cluster", header.cluster_id.to_string()),
+        ("Site", header.cluster_id.to_string()),
         ("Revision", header.revision.to_string()),
         ("First event", header.after.unwrap_or_default().revision.next().to_string()),
         ("Hash", header.hash.to_string()),
         ("Newest command", at(header)),
-        ("Made by", format!("member {}", header.member_id)),
+        ("Made by", format!("API service {}", header.member_id)),
         ("Checked", "every event, the hash chain, the state, the digest".to_owned()),
     ]))
 }
@@ -250,18 +250,18 @@ pub(super) fn told(restored: &Restored, data_dir: &Path, member_id: u64) -> Stri
     let (cluster, revision, at) = (backup.cluster_id, backup.revision, at(backup));
     format!(
         "\
-Restored cluster {cluster} up to revision {revision} into {dir}.
+Restored site {cluster} up to revision {revision} into {dir}.
 
 Lost: every event after revision {revision}, that is whatever was acknowledged after {at}, and the
 outcomes of those commands: a retried command is applied again. What machines have done since is not known.
 
 Next:
-  1. Make sure that no member or conductor of the old cluster is running.
-  2. Start member {member_id} on {dir}; it leads alone.
-  3. Start the other members with empty directories; for each, `bessemer cluster add ID ADDRESS`, then
+  1. Make sure that no API service or conductor of the old site is running.
+  2. Start API service {member_id} on {dir}; it leads alone.
+  3. Start the other API services with empty directories; for each, `bessemer cluster add ID ADDRESS`, then
      `bessemer cluster promote ID --wait`.
   4. Delete the events' stream in NATS, if there is one, and start the conductors; they register again.
-  5. Every node is held: no order from the backup acts on a machine. Review
+  5. Every node is held: no operation from the backup acts on a machine. Review
      `bessemer cluster holds`, then run `bessemer cluster release`.
 "
     )

@@ -13,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) const MEMBERS: View<Member> = View {
     columns: &[
-        Column { title: "MEMBER", wide: false, cell: |member, _| member.id.to_string() },
+        Column { title: "API SERVICE", wide: false, cell: |member, _| member.id.to_string() },
         Column { title: "ADDRESS", wide: false, cell: |member, _| member.address.clone() },
         Column {
             title: "ROLE",

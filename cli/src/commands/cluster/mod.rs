@@ -100,28 +100,28 @@ impl ClusterCommand {
                 let answer = session.client.add_member(AddMemberRequest { id, address }).await?;
                 members::show(session, &answer, || {
                     format!(
-                        "member {id} is a learner; once it has caught up, `bessemer cluster promote {id}`"
+                        "API service {id} is a learner; once it has caught up, `bessemer cluster promote {id}`"
                     )
                 })
             }
             Self::Promote { id, wait, timeout } => {
                 let answer = members::promote(&session.client, id, wait, timeout).await?;
-                members::show(session, &answer, || format!("member {id} is a voter"))
+                members::show(session, &answer, || format!("API service {id} is a voter"))
             }
             Self::Remove { id, force, yes } => {
                 yes.ask(
                     session,
-                    &format!("Remove member {id}? It can never return with its data."),
+                    &format!("Remove API service {id}? It can never return with its data."),
                 )?;
                 let request = RemoveMemberRequest { id, force };
                 let answer = session.client.remove_member(request).await?;
                 members::show(session, &answer, || {
-                    format!("member {id} was removed; its process ends")
+                    format!("API service {id} was removed; its process ends")
                 })
             }
             Self::TransferLeader { id } => {
                 let answer = session.client.transfer_leader(TransferLeaderRequest { id }).await?;
-                members::show(session, &answer, || format!("member {id} is the leader"))
+                members::show(session, &answer, || format!("API service {id} is the leader"))
             }
             Self::Holds => holds::list(session).await,
             Self::Release(release) => release.run(session).await,
@@ -141,7 +141,7 @@ async fn snapshot(session: &Session) -> Result<(), Failure> {
         return session.format.data(&message_json(&taken));
     }
     let (member, index) = (taken.member_id, taken.log_index);
-    print(&format!("member {member} has a snapshot up to log entry {index}\n"))
+    print(&format!("API service {member} has a snapshot up to log entry {index}\n"))
 }
 
 async fn status(session: &Session) -> Result<(), Failure> {
@@ -180,7 +180,7 @@ fn report(
 ) -> String {
     let leader = match status.leader_id {
         0 => "none".to_owned(),
-        id => format!("member {id}, term {}", status.term),
+        id => format!("API service {id}, term {}", status.term),
     };
     let mut states: Vec<_> =
         status.provision_states.iter().filter(|(_, count)| **count > 0).collect();
@@ -191,14 +191,14 @@ fn report(
         count => format!("{count}: {}", states.join(", ")),
     };
     let mut summary = vec![
-        ("Cluster", status.cluster_id.clone()),
+        ("Site", status.cluster_id.clone()),
         ("Leader", leader),
         ("Revision", status.revision.to_string()),
         ("Hash", hex::encode(&status.hash)),
         (
             "Log",
             format!(
-                "{} to {}, applied {}, snapshot {} (member {})",
+                "{} to {}, applied {}, snapshot {} (API service {})",
                 status.first_log_index,
                 status.last_log_index,
                 status.applied_index,
@@ -279,18 +279,18 @@ mod tests {
         let text =
             report(&status, &members, &[conductor], Some(&versions.unwrap()), SystemTime::now());
         let expected = "\
-Cluster        c0ffee
-Leader         member 2, term 3
+Site           c0ffee
+Leader         API service 2, term 3
 Revision       57
 Hash           abcd
-Log            12 to 40, applied 40, snapshot 0 (member 1)
+Log            12 to 40, applied 40, snapshot 0 (API service 1)
 Version        0.1.0
 Feature level  9; the processes run different versions, so run `bessemer cluster upgrade`
 Nodes          3: 2 active, 1 deploying
 
-MEMBER  ADDRESS        ROLE    UP   LOG  LAG
-1       10.0.0.1:6385  voter   -    -    -
-2       10.0.0.2:6385  leader  yes  40   0
+API SERVICE  ADDRESS        ROLE    UP   LOG  LAG
+1            10.0.0.1:6385  voter   -    -    -
+2            10.0.0.2:6385  leader  yes  40   0
 
 CONDUCTOR  STATE   FOR  NODES  GROUP  HARDWARE TYPES  ADDRESS
 c1         online  -    3      -      fake            http://10.0.0.9:6386

@@ -46,7 +46,7 @@ pub(crate) async fn recover(
 ) -> Result<(Restored, PathBuf), Failure> {
     let mut survivor = Survivor::open(data_dir).await.map_err(|error| {
         Failure::refused(chain(&error))
-            .hint("the member must be stopped (end `bessemer serve`), and have its data")
+            .hint("the API service must be stopped (end `bessemer serve`), and have its data")
     })?;
     if let Err(failure) = check_down(survivor.others().map(|(id, it)| (id.0, it.address.clone()))) {
         survivor.close().await.map_err(|error| Failure::failed(error.to_string()))?;
@@ -61,9 +61,9 @@ pub(crate) async fn recover(
 /// Two clusters must never drive the same machines.
 pub(crate) fn check_down(mut members: impl Iterator<Item = (u64, String)>) -> Result<(), Failure> {
     members.find(|(_, address)| accepts_connections(address)).map_or(Ok(()), |(id, address)| {
-        Err(Failure::refused(format!("member {id} at {address} is still running"))
+        Err(Failure::refused(format!("API service {id} at {address} is still running"))
             .hint("check that the backup, the keys and that host belong to the same site")
-            .hint("a cluster that has a quorum needs no recovery; otherwise stop that host first"))
+            .hint("a site that has a quorum needs no recovery; otherwise stop that host first"))
     })
 }
 

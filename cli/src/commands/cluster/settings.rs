@@ -60,7 +60,7 @@ impl Settings {
             session.client.update_site_settings(request).await?
         };
         if keys.iter().any(|key| key.starts_with("raft.")) {
-            eprintln!("note: each member uses the new timing after its next restart");
+            eprintln!("note: each API service uses the new timing after its next restart");
         }
         if keys.iter().any(|key| key == observe_only::KEY) {
             note_controlled_nodes(session).await;

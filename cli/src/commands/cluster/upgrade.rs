@@ -265,7 +265,7 @@ impl Seen {
             "recover with `bessemer init --recover` or, without hosts, `bessemer cluster recover`"
                 .to_owned()
         };
-        Err(Failure::refused(format!("member {id} at {address} does not respond: {error}"))
+        Err(Failure::refused(format!("API service {id} at {address} does not respond: {error}"))
             .hint(format!("start it; if it is lost, {if_lost}")))
     }
 
@@ -275,10 +275,10 @@ impl Seen {
             status.as_ref().is_ok_and(|it| it.version == VERSION)
         };
         if let Some((member, _)) = self.members.iter().find(|(_, status)| !is_upgraded(status)) {
-            return Some(format!("member {} to run version {VERSION}", member.id));
+            return Some(format!("API service {} to run version {VERSION}", member.id));
         }
         if self.is_converting() {
-            return Some("the members to convert the data".to_owned());
+            return Some("the API services to convert the data".to_owned());
         }
         let Some(running) = &self.running else { return Some("a leader".to_owned()) };
         let outdated = self.outdated.first().map(|it| format!("{it} to run version {VERSION}"));

@@ -24,7 +24,7 @@ pub(crate) async fn fetch(client: &Client) -> Result<Option<Versions>, Error> {
 
 pub(crate) fn feature_level(versions: Option<&Versions>) -> String {
     match versions {
-        None => "unknown: this member is too old to report it".to_owned(),
+        None => "unknown: this API service is too old to report it".to_owned(),
         Some(versions) if versions.feature_level < FeatureLevel::CURRENT.0 => format!(
             "{}; to upgrade the site to {}, install that version on every host and run `bessemer cluster upgrade`",
             versions.feature_level,

@@ -104,7 +104,7 @@ fn cannot_verify(reason: &str) -> Failure {
 
 pub(super) fn broken(error: &ChainError) -> Failure {
     Failure::failed(format!("history is broken at {error}")).hint(
-        "do not trust later events; another member may have an intact history, so try each \
+        "do not trust later events; another API service may have an intact history, so try each \
          with --api",
     )
 }

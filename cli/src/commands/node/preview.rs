@@ -73,9 +73,9 @@ pub(super) async fn show(
     let failure = match (refused, unchecked) {
         (0, 0) => return Ok(()),
         (0, _) => Failure::failed(format!(
-            "the order cannot be previewed for {unchecked} of {count} nodes"
+            "the operation cannot be previewed for {unchecked} of {count} nodes"
         )),
-        _ => Failure::refused(format!("the order would fail for {refused} of {count} nodes")),
+        _ => Failure::refused(format!("the operation would fail for {refused} of {count} nodes")),
     };
     Err(hints.into_iter().fold(failure, Failure::hint))
 }

@@ -113,7 +113,7 @@ fn failed(node: &Node, goal: &Goal, message: &str) -> Failure {
     {
         let name = super::name::label(node);
         return failure
-            .hint(format!("`bessemer operation list --node {name}` shows the later orders"));
+            .hint(format!("`bessemer operation list --node {name}` shows the later operations"));
     }
     if matches!(goal, Goal::Power(_) | Goal::Managed) {
         return failure.hint(history_hint(node));

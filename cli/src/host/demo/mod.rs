@@ -104,7 +104,7 @@ impl Demo {
         print(&format!(
             "\nBessemer demo: {machines} simulated machines, one real image, every byte checked.\n\n"
         ))?;
-        story.begin("cluster");
+        story.begin("site");
         let agents = agent_program(directory)?;
         let config = ClusterConfig {
             data_dir: directory.join("cluster"),
@@ -143,7 +143,7 @@ impl Demo {
     ) -> Result<(), Failure> {
         let client = Client::new(&cluster.api_urls)?.with_actor("demo");
         cluster.ready(&client).await?;
-        story.done("3 members with a leader, 1 conductor, 1 image cache, in one process")?;
+        story.done("3 API services with a leader, 1 conductor, 1 image cache, in one process")?;
 
         story.begin("image");
         let subject = self.subject(directory).await?;

@@ -56,15 +56,15 @@ fn agree(
     let contradiction = match (listen, members) {
         (Some(listen), _) if kept.first() != Some(&listen) => {
             let first = kept.first().map(ToString::to_string).unwrap_or_default();
-            format!("--listen {listen} differs from its first member's address, {first}")
+            format!("--listen {listen} differs from the address of its first API service, {first}")
         }
         (_, Some(members)) if members != kept.len() => {
-            format!("--members {members} differs from its member count, {}", kept.len())
+            format!("--members {members} differs from its number of API services, {}", kept.len())
         }
         _ => return Ok(()),
     };
-    Err(Failure::refused(format!("the cluster in {}: {contradiction}", data_dir.display()))
-        .hint("leave the option out, or give another --data directory for a new cluster"))
+    Err(Failure::refused(format!("the site in {}: {contradiction}", data_dir.display()))
+        .hint("leave the option out, or give another --data directory for a new site"))
 }
 
 async fn choose(listen: SocketAddr, members: usize) -> Result<Vec<TcpListener>, Failure> {
@@ -104,7 +104,7 @@ fn ephemeral_ports() -> RangeInclusive<u16> {
 async fn bind_one(address: SocketAddr) -> Result<TcpListener, Failure> {
     TcpListener::bind(address).await.map_err(|error| {
         Failure::refused(format!("cannot listen on {address}: {error}"))
-            .hint("is it running already? Use --listen and --data to start another cluster")
+            .hint("is it running already? Use --listen and --data to start another site")
     })
 }
 
@@ -164,9 +164,12 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         drop(bind(home.path(), ANY, Some(1)).await.unwrap());
         let error = bind(home.path(), None, Some(3)).await.unwrap_err().to_string();
-        assert!(error.contains("--members 3 differs from its member count, 1"), "{error}");
+        assert!(
+            error.contains("--members 3 differs from its number of API services, 1"),
+            "{error}"
+        );
         let error = bind(home.path(), ANY, None).await.unwrap_err().to_string();
-        assert!(error.contains("--listen 127.0.0.1:0 differs from its first"), "{error}");
+        assert!(error.contains("--listen 127.0.0.1:0 differs from the address of"), "{error}");
     }
 
     #[tokio::test]

@@ -123,7 +123,7 @@ impl Cluster {
             config.rest_listen = rest.take();
             let member = bessemer_api::start_on(listener, config, stop.clone())
                 .await
-                .map_err(|error| not_started("member", &error))?;
+                .map_err(|error| not_started("API service", &error))?;
             let address = member.dashboard_address;
             dashboard_url = dashboard_url.or_else(|| Some(format!("{scheme}://{}", address?)));
             services.spawn(async move { member.stopped().await.map_err(|error| broken(&error)) });
@@ -168,7 +168,7 @@ impl Cluster {
             }
         };
         tokio::time::timeout(READY_LIMIT, ready).await.unwrap_or_else(|_elapsed| {
-            Err(Failure::failed(format!("the cluster was not ready within {READY_LIMIT:?}")))
+            Err(Failure::failed(format!("the site was not ready within {READY_LIMIT:?}")))
         })
     }
 

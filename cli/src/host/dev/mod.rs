@@ -121,7 +121,7 @@ In another terminal:
 Ctrl-C stops it; the next start continues with the same data.
 ",
         cluster.api_urls.len(),
-        if cluster.api_urls.len() == 1 { "member" } else { "members" },
+        if cluster.api_urls.len() == 1 { "API service" } else { "API services" },
         cluster.dashboard_url.as_deref().unwrap_or("none"),
         cluster.image_cache_url,
         data_dir.display()

@@ -107,7 +107,7 @@ impl Services {
         config.secret_keys_file = Some(pki.secret_keys_file.clone());
         let member =
             Box::pin(bessemer_api::start_on(listeners.remove(0), config, stop.clone())).await;
-        let member = member.map_err(failed("the member did not start"))?;
+        let member = member.map_err(failed("the API service did not start"))?;
         tasks.spawn(async { drop(member.stopped().await) });
 
         let api_urls = [format!("https://{api}")];

@@ -58,7 +58,7 @@ pub(super) async fn until_voter(
     let address = SocketAddr::new(own.address, ports::MEMBER).to_string();
     match members.iter().find(|member| member.id == id) {
         Some(other) if other.address != address => Err(Failure::refused(format!(
-            "member id {id} has been taken by {} since this host was set up",
+            "the API service id {id} has been taken by {} since this host was set up",
             other.address
         ))
         .hint("delete this host's configuration and data, and join again")),

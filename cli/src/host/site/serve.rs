@@ -78,8 +78,9 @@ impl Serve {
             .await
             .map_err(failed("image cache"))?;
         services.spawn(async { cache.finished().await.map_err(failed("image cache")) });
-        let member = bessemer_api::start(member, stop.clone()).await.map_err(failed("member"))?;
-        services.spawn(async { member.stopped().await.map_err(failed("member")) });
+        let member =
+            bessemer_api::start(member, stop.clone()).await.map_err(failed("API service"))?;
+        services.spawn(async { member.stopped().await.map_err(failed("API service")) });
         check_ports(&conductor, conductor.bmc_address)?;
         let joined = CancellationToken::new();
         let mode = Mode::Embedded(joined.clone());

@@ -48,7 +48,7 @@ pub enum Dropped {
     #[error("the first events of node {0}")]
     Node(NodeId),
     /// Those that set the feature level or `observe_only`, which has changed since.
-    #[error("the cluster's events from before node {0} was created")]
+    #[error("the site's events from before node {0} was created")]
     Cluster(NodeId),
 }
 

@@ -54,7 +54,7 @@ reasons! {
     /// The agent does not support a feature that the operation needs.
     AgentTooOld = "AGENT_TOO_OLD",
         "Build a current deploy ramdisk with `deploy/ramdisk/build`, and retry with it.";
-    /// Several disks qualify equally as the root device, or those that do may hold other data.
+    /// Several disks qualify equally as the root disk, or those that do may hold other data.
     AmbiguousRootDevice = "AMBIGUOUS_ROOT_DEVICE",
         "Select one of the disks in the message with a `--root-device` hint such as `serial`.";
     /// The node has a key that starts with `__ansible_`, which Ansible reserves.
@@ -134,7 +134,7 @@ reasons! {
     DiskIo = "DISK_IO",
         "Check the disk named in the message, and its controller. `bessemer node logs` has the \
          kernel's messages. Replace the disk if it is faulty.";
-    /// The root device is too small to install the bootc container.
+    /// The root disk is too small to install the bootc container.
     DiskTooSmall = "DISK_TOO_SMALL",
         "Select a larger disk with `--root-device`, or use a smaller container.";
     /// The disk has no ephemeral partition of the expected size and offset to preserve.
@@ -445,7 +445,7 @@ reasons! {
          and a `--root-device` hint for the new one.";
     /// The conductor cannot unseal a pull secret or a secret step argument.
     SecretNotOpened = "SECRET_NOT_OPENED",
-        "Give the conductor the same `secret_keys_file` as the members. If the key is lost, set \
+        "Give the conductor the same `secret_keys_file` as the API services. If the key is lost, set \
          the secret again.";
     /// The node requests Secure Boot, but its BMC cannot control it.
     SecureBootUnsupported = "SECURE_BOOT_UNSUPPORTED",
@@ -481,7 +481,7 @@ reasons! {
          and executable.";
     /// The conductor does not implement the requested firmware step.
     StepUnknown = "STEP_UNKNOWN",
-        "Upgrade the conductor to the members' release.";
+        "Upgrade the conductor to the release of the API services.";
     /// Two ports name the same switch port.
     SwitchPortShared = "SWITCH_PORT_SHARED",
         "Find both with `bessemer port list -o wide`, and correct one `local_link_connection`.";
@@ -505,7 +505,7 @@ reasons! {
         "Serve a tar archive or a file system image as the message describes, and deploy again.";
     /// The steps or the protected disks have changed since the operation's preview.
     PreviewOutdated = "PREVIEW_OUTDATED",
-        "Repeat the `--dry-run`, and give the order again.";
+        "Repeat the `--dry-run`, and start the operation again.";
     /// The container lacks the label or the program of bootc. The disk is unchanged.
     ContainerNotBootable = "CONTAINER_NOT_BOOTABLE",
         "Build the container from a bootc base image.";

@@ -23,7 +23,7 @@ The keys of `driver_info`, `instance_info` and `properties` that have a meaning 
 - **Secret** keys are [masked and sealed](security.md#secrets-of-nodes).
 
 Other keys are stored and otherwise ignored. A probable misspelling, a key in the wrong section and an unusable value are stored too, but
-every change, preview and order of the node warns of them; REST does so in the `Warning` header of a creation or a change. A `*`
+every change, preview and operation of the node warns of them; REST does so in the `Warning` header of a creation or a change. A `*`
 stands for any ending. `capabilities` is a key of both `properties` and `instance_info`.
 ";
 

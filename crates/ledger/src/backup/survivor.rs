@@ -93,8 +93,9 @@ impl Survivor {
         // Its data ends before the site's does.
         let has_left = host_state >= Some(HostState::Leaving);
         let own = self.members.iter().find(|(id, _)| *id == self.id && !has_left).cloned();
-        let removed =
-            || OpenError::Config { reason: format!("member {} was removed or retired", self.id) };
+        let removed = || OpenError::Config {
+            reason: format!("API service {} was removed or retired", self.id),
+        };
         let (id, MemberAddress { address }) = own.ok_or_else(removed)?;
         let unapplied = self.export(backup).await?;
         let dir = self.dir.clone();
@@ -148,7 +149,8 @@ impl Survivor {
         };
         let slices =
             super::write(Arc::clone(&self.store), state, unstored, self.id, self.members.clone());
-        let slices = slices.ok_or_else(|| failed(io::Error::other("the member has no history")))?;
+        let slices =
+            slices.ok_or_else(|| failed(io::Error::other("the API service has no history")))?;
         let file =
             File::options().write(true).create_new(true).mode(0o600).open(path).map_err(failed)?;
         // A truncated file would look like a backup, and keep a full disk full.

@@ -147,7 +147,7 @@ impl Converter {
             if self.missing.send_replace(missing_voters.clone()) != missing_voters {
                 tracing::warn!(
                     members = ?missing_voters.iter().map(|it| it.0).collect::<Vec<_>>(),
-                    "the conversion waits for members that may have the last events; start them with this version"
+                    "the conversion waits for API services that may have the last events; start them with this version"
                 );
             }
             known = Some(folded);
@@ -192,7 +192,7 @@ impl Converter {
                 Ok(events) if !events.is_empty() => events,
                 read => {
                     let reason = read.err().map(|status| status.message().to_owned());
-                    tracing::warn!(reason, "cannot fetch the last events of a member");
+                    tracing::warn!(reason, "cannot fetch the last events of an API service");
                     return Ok(false);
                 }
             };

@@ -211,7 +211,7 @@ async fn note_history(identity: MemberIdentity, view: View, stopping: Cancellati
     let noting = identity.clone();
     let noted = tokio::task::spawn_blocking(move || noting.store_history(&history)).await;
     if let Ok(Err(error)) = noted {
-        identity.refuse(format!("cannot write the member's file: {error}"));
+        identity.refuse(format!("cannot write the file `member` in the data directory: {error}"));
     }
 }
 

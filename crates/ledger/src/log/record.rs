@@ -213,7 +213,7 @@ pub(crate) fn payload_from_parts(kind: u8, body: Bytes) -> io::Result<EntryPaylo
 
 /// Data that a later version wrote, which must not be taken for damage.
 fn unknown(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::Unsupported, format!("{what}; upgrade this member"))
+    io::Error::new(io::ErrorKind::Unsupported, format!("{what}; upgrade this API service"))
 }
 
 fn invalid(reason: impl Into<String>) -> io::Error {

@@ -63,13 +63,13 @@ pub(super) fn check(
 ) -> Result<(), Status> {
     let to = metadata.get(TO).and_then(|to| to.to_str().ok()?.parse().ok()).map(MemberId);
     if to != Some(me) {
-        return Err(Status::failed_precondition(format!("this is member {me}")));
+        return Err(Status::failed_precondition(format!("this is API service {me}")));
     }
     let theirs = metadata.get(HISTORY).and_then(|it| it.to_str().ok()).unwrap_or_default();
     let (theirs, level) = theirs.split_once(AT_LEVEL).unwrap_or_default();
     if level.parse() != Ok(FeatureLevel::CURRENT.0) {
         return Err(Status::failed_precondition(format!(
-            "member {me} runs version {}, and works only with members of feature level {}; run `bessemer cluster upgrade`",
+            "API service {me} runs version {}, and works only with API services of feature level {}; run `bessemer cluster upgrade`",
             env!("CARGO_PKG_VERSION"),
             FeatureLevel::CURRENT
         )));
@@ -77,7 +77,7 @@ pub(super) fn check(
     match &*history.borrow() {
         Some(ours) if theirs != NO_HISTORY && ours != theirs => {
             Err(Status::failed_precondition(format!(
-                "member {me} has history {ours}, not {theirs}: it belongs to another cluster, or to this one before it was restored"
+                "API service {me} has history {ours}, not {theirs}: it belongs to another site, or to this one before it was restored"
             )))
         }
         _ => Ok(()),
@@ -98,10 +98,10 @@ mod tests {
     #[test]
     fn only_the_refusal_of_an_earlier_version_is_replaced() {
         let released = Status::failed_precondition(
-            "member 1 has history a, not none at feature level 9: it belongs to another cluster, or \
+            "API service 1 has history a, not none at feature level 9: it belongs to another site, or \
              to this one before it was restored",
         );
         assert!(explain(released).message().starts_with("it runs an earlier version"));
-        assert!(explain(refusal("b", "a")).message().contains("belongs to another cluster"));
+        assert!(explain(refusal("b", "a")).message().contains("belongs to another site"));
     }
 }

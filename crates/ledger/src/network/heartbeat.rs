@@ -41,7 +41,9 @@ impl Heartbeats {
                 None => self.in_flight.join_next_with_id().await,
             };
             match next {
-                None => return late.ok_or_else(|| Status::cancelled("the member is stopping")),
+                None => {
+                    return late.ok_or_else(|| Status::cancelled("the API service is stopping"));
+                }
                 Some(Ok((id, response))) if id == own => return response,
                 // A conflict refers to the log position of its own request.
                 Some(Ok((_, Ok(Err(AppendError::Conflict { .. })) | Err(_))) | Err(_)) => {}

@@ -50,7 +50,7 @@ pub(crate) type Client = RaftServiceClient<InterceptedService<Channel, Envelope>
 
 /// A peer's address that is not `host:port`.
 #[derive(Debug, thiserror::Error)]
-#[error("member address `{address}` is not of the form HOST:PORT")]
+#[error("the API service address `{address}` is not of the form HOST:PORT")]
 pub(crate) struct BadAddress {
     address: String,
     source: InvalidUrl,

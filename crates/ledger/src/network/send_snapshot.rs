@@ -150,7 +150,7 @@ async fn send_state(
 async fn put(parts: &mpsc::Sender<pb::SnapshotMessage>, part: Part) -> Result<(), Status> {
     let message = pb::SnapshotMessage { part: Some(part) };
     let sending = parts.send_timeout(message, PROGRESS_TIMEOUT).await;
-    sending.map_err(|_| Status::unavailable("the member stopped receiving the snapshot"))
+    sending.map_err(|_| Status::unavailable("the API service stopped receiving the snapshot"))
 }
 
 async fn reply(
@@ -159,5 +159,5 @@ async fn reply(
 ) -> Result<Reply, Status> {
     let reply = within(limit, replies.message()).await?;
     let reply = reply.and_then(|reply| reply.reply);
-    reply.ok_or_else(|| Status::unavailable("the member ended the transfer"))
+    reply.ok_or_else(|| Status::unavailable("the API service ended the transfer"))
 }

@@ -78,7 +78,7 @@ impl PeerService {
         match &*self.identity.admission().borrow() {
             Admission::Admitted => Ok(()),
             Admission::Waits(what) => {
-                Err(Status::unavailable(format!("this member waits for {what}")))
+                Err(Status::unavailable(format!("this API service waits for {what}")))
             }
             Admission::Refused(reason) => Err(Status::unavailable(reason.clone())),
         }
@@ -291,7 +291,7 @@ impl pb::raft_service_server::RaftService for PeerService {
             .map_err(|error| Status::invalid_argument(format!("command: {error}")))?;
         let committed = self.proposer.propose(commands, true).await.map_err(|refused| {
             Status::unavailable(match refused {
-                Refused::NotLeader => "this member is not the leader".to_owned(),
+                Refused::NotLeader => "this API service is not the leader".to_owned(),
                 Refused::Failed(error) => error.to_string(),
             })
         })?;
@@ -314,7 +314,9 @@ impl pb::raft_service_server::RaftService for PeerService {
                 self.awaited.note(index);
                 Ok(Response::new(pb::ReadIndexResponse { log_index: Some(index) }))
             }
-            Err(Failure::Transient) => Err(Status::unavailable("this member is not the leader")),
+            Err(Failure::Transient) => {
+                Err(Status::unavailable("this API service is not the leader"))
+            }
             Err(Failure::Stopped(reason)) => Err(Status::unavailable(reason)),
         }
     }
@@ -340,7 +342,7 @@ impl pb::raft_service_server::RaftService for PeerService {
         self.check(&request)?;
         let metrics = self.route.raft.metrics().borrow_watched().clone();
         if metrics.current_leader != Some(self.route.member_id) {
-            return Err(Status::unavailable("this member is not the leader"));
+            return Err(Status::unavailable("this API service is not the leader"));
         }
         to_message(&known_members(&metrics, metrics.current_leader)).map(Response::new)
     }

@@ -92,7 +92,7 @@ pub(super) fn newest(tree: &Tree) -> Result<Option<SnapshotFile>, StoreError> {
         serde_json::from_slice(&bytes).map_err(|error| refuse(error.to_string()))?;
     if record.format != FORMAT {
         return Err(refuse(format!(
-            "format {} is unknown, {FORMAT} is known; upgrade this member",
+            "format {} is unknown, {FORMAT} is known; upgrade this API service",
             record.format
         )));
     }

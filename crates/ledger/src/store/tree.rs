@@ -105,7 +105,9 @@ impl Tree {
             Some(format) if format.as_ref() == [FORMAT] => Ok(()),
             Some(format) => Err(self.corrupt(
                 "the format record",
-                format!("layout {format:?} is unknown, {FORMAT} is known; upgrade this member"),
+                format!(
+                    "layout {format:?} is unknown, {FORMAT} is known; upgrade this API service"
+                ),
             )),
             None => self.put(FORMAT_KEY, &[FORMAT]),
         }

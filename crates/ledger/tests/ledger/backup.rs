@@ -257,7 +257,7 @@ async fn restore_isolates_old_members() {
     let add = Change::AddLearner { id: MemberId(2), address: cluster.address(2) };
     restored.change(&add).await.unwrap();
     let promoted = restored.change(&Change::Promote { id: MemberId(2) }).await.unwrap_err();
-    assert!(promoted.to_string().contains("member 2 is not ready"), "{promoted}");
+    assert!(promoted.to_string().contains("API service 2 is not ready"), "{promoted}");
     assert_eq!(nodes(&old), [1, 2, 4]);
 }
 

@@ -221,7 +221,7 @@ async fn rejects_change_that_would_lose_quorum() {
     let nowhere = Change::AddLearner { id: MemberId(9), address: "127.0.0.1:1".to_owned() };
     ledger.change(&nowhere).await.unwrap();
     let error = ledger.change(&promote(9)).await.unwrap_err().to_string();
-    assert!(error.contains("member 9 is not ready"), "{error}");
+    assert!(error.contains("API service 9 is not ready"), "{error}");
     assert!(error.contains("does not answer the leader"), "{error}");
     let error = ledger.change(&transfer(9)).await.unwrap_err();
     assert_eq!(error, ChangeError::Learner { id: MemberId(9) });
@@ -275,7 +275,7 @@ async fn wiped_voter_neither_joins_nor_bootstraps() {
     cluster.restart(1).await;
     let lost = cluster.ledger(1);
     let reason = failure_of(&lost).await;
-    assert!(reason.contains("member 1 is a voter"), "{reason}");
+    assert!(reason.contains("API service 1 is a voter"), "{reason}");
     assert_eq!(lost.status().last_log_index, None);
     assert_eq!(lost.status().failure, Some(reason));
     drop(lost);
@@ -341,7 +341,7 @@ async fn bootstrap_waits_for_all_initial_members() {
     let ledger = cluster.ledger(1);
     until("a word about member 3", || async {
         let waits = ledger.status().waits_for.unwrap_or_default();
-        let only_the_third = waits.contains("member 3") && !waits.contains("member 2");
+        let only_the_third = waits.contains("API service 3") && !waits.contains("API service 2");
         if only_the_third { Ok(()) } else { Err(waits) }
     })
     .await;

@@ -107,7 +107,7 @@ impl Config {
         let has_trust = self.ca_file.is_some() || pinned.is_some();
         if self.certificate_file.is_some() && !has_trust {
             problems.push(
-                "tls.ca_file is missing: without it the cluster's servers cannot be verified"
+                "tls.ca_file is missing: without it the site's servers cannot be verified"
                     .to_owned(),
             );
         }

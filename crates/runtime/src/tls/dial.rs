@@ -36,7 +36,7 @@ impl Transport {
                 return Err(refuse("is unencrypted, but TLS is configured: use https://"));
             }
             (false, Some("https")) => {
-                return Err(refuse("needs TLS: set ca_file to the cluster's CA certificate"));
+                return Err(refuse("needs TLS: set ca_file to the site's CA certificate"));
             }
             (true, _) => return Err(refuse("does not begin with https://")),
             (false, _) => return Err(refuse("does not begin with http://")),

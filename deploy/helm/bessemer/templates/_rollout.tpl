@@ -46,13 +46,13 @@ the pod template, which also starts a rollout.
 {{- define "bessemer.quorumError" -}}
 {{- $kubectl := print "kubectl -n " .set.metadata.namespace -}}
 this upgrade could lose the quorum, so nothing was changed. Not ready: {{ join ", " .unready }}.
-A rollout would restart {{ .highest }} regardless. Retry when all members are ready.
+A rollout would restart {{ .highest }} regardless. Retry when all API pods are ready.
 
-To upgrade now, for example to repair a member, pause the members' rollout:
+To upgrade now, for example to repair an API pod, pause their rollout:
 
   {{ $kubectl }} patch statefulset {{ .set.metadata.name }} -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
 
-Repeat the upgrade without --wait, and apply it to the unready members:
+Repeat the upgrade without --wait, and apply it to the unready API pods:
 
   {{ $kubectl }} delete pod {{ join " " .unready }}
 
@@ -61,7 +61,7 @@ Repeat the upgrade without --wait, and apply it to the unready members:
 
 {{/* Argument: the live StatefulSet. Null restores Kubernetes' default, a rolling update. */}}
 {{- define "bessemer.resumeRollout" -}}
-When `bessemer cluster status` shows all members up with no lag, resume the rollout:
+When `bessemer cluster status` shows all API services up with no lag, resume the rollout:
 
   kubectl -n {{ .metadata.namespace }} patch statefulset {{ .metadata.name }} -p '{"spec":{"updateStrategy":null}}'
 {{- end }}

@@ -26,7 +26,7 @@ DEFAULT_HOST = "127.0.0.1"
 DEFAULT_URL = f"http://{DEFAULT_HOST}:{MEMBER_PORT}"
 SITE_FILE = "/etc/bessemer/api.toml"
 _NAME_THE_CA = "set BESSEMER_CA_FILE or `ca_file` to the site's CA certificate"
-_NAME_THE_SITE = "set BESSEMER_API to the members' URLs, or save a context with `bessemer context save`"
+_NAME_THE_SITE = "set BESSEMER_API to the site's URLs, or save a context with `bessemer context save`"
 
 
 class Arguments(TypedDict):
@@ -99,7 +99,7 @@ def _given_urls(options: EnvironmentOptions) -> Context | None:
     if urls is None:
         return None
     if not urls:
-        raise ConfigurationError(f"{origin} is empty; give the members' URLs, or leave it unset to use a context")
+        raise ConfigurationError(f"{origin} is empty; give the site's URLs, or leave it unset to use a context")
     return Context(origin, [url.strip() for url in (urls.split(",") if isinstance(urls, str) else urls)])
 
 
@@ -170,7 +170,7 @@ def _check_url(url: str, origin: str, ca: File | None, advice: str) -> None:
     except ValueError:
         is_valid = False
     if not is_valid:
-        raise ConfigurationError(f"{url!r} (from {origin}) is not a member's URL; write it as https://10.0.0.1:6385")
+        raise ConfigurationError(f"{url!r} (from {origin}) is not an API URL; write it as https://10.0.0.1:6385")
     if parts.scheme == "https" and ca is None:
         raise ConfigurationError(f"{url} (from {origin}) needs TLS; {advice}")
     if parts.scheme == "http" and ca:
@@ -201,7 +201,7 @@ def _check_default(ca: File | None) -> None:
     except TimeoutError:
         pass  # A busy listener.
     except OSError:
-        other_way = "`bessemer dev` starts a cluster for trials"
+        other_way = "`bessemer dev` starts a site for trials"
         if os.path.exists(SITE_FILE):
             other_way = "This host runs a site, and `bessemer init` saved its context only for root"
         raise ConfigurationError(

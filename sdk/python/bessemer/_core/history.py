@@ -74,8 +74,8 @@ def _checkpoint(hash: bytes, revision: int) -> Checkpoint:
 
 
 def _dropped(revision: int) -> HistoryIncomplete:
-    return HistoryIncomplete("EVENTS_DROPPED", revision, "the member no longer retains the event")
+    return HistoryIncomplete("EVENTS_DROPPED", revision, "the API service no longer retains the event")
 
 
 def _omitted(revision: int) -> HistoryBroken:
-    return HistoryBroken("OMITTED", revision, "the member has reached this revision, but did not send its event")
+    return HistoryBroken("OMITTED", revision, "the API service has reached this revision, but did not send its event")

@@ -12,7 +12,7 @@ class Members:
 
     def __init__(self, urls: Sequence[str], transport: Transport, limit_seconds: float) -> None:
         if not urls:
-            raise ValueError("urls is empty: name at least one member, such as http://10.0.0.1:6385")
+            raise ValueError("urls is empty: name at least one API service, such as http://10.0.0.1:6385")
         # A string is a Sequence[str] too. It is read like BESSEMER_API.
         self.endpoints = [_parse(url.strip()) for url in (urls.split(",") if isinstance(urls, str) else urls)]
         self.transport = transport
@@ -42,5 +42,5 @@ class Members:
 def _parse(url: str) -> Endpoint:
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.netloc:
-        raise ValueError(f"{url!r} is not a member's URL, such as http://10.0.0.1:6385")
+        raise ValueError(f"{url!r} is not an API URL, such as http://10.0.0.1:6385")
     return Endpoint(url, parts.netloc, parts.scheme == "https")

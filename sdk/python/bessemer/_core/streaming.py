@@ -18,8 +18,8 @@ from .transport import Call, Headers, Interrupted, Method, Request, Response
 # quorum, so a watch that has been silent for this long is reopened.
 SILENCE_SECONDS = 15.0
 
-_SILENT = Failure(grpc.StatusCode.DEADLINE_EXCEEDED, "the member did not respond in time")
-_ENDED = Failure(grpc.StatusCode.UNAVAILABLE, "the member ended the stream")
+_SILENT = Failure(grpc.StatusCode.DEADLINE_EXCEEDED, "the API service did not respond in time")
+_ENDED = Failure(grpc.StatusCode.UNAVAILABLE, "the API service ended the stream")
 
 
 class ResumingStream(Generic[Request, Response]):

@@ -45,7 +45,7 @@ pub(crate) fn offered() -> OfferedStep {
     };
     OfferedStep {
         name: "inject_files".to_owned(),
-        description: "Writes files into the system on the root device".to_owned(),
+        description: "Writes files into the system on the root disk".to_owned(),
         args: BTreeMap::from([
             argument(
                 "files",

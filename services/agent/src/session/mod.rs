@@ -84,7 +84,7 @@ pub(crate) async fn serve(machine: Arc<Machine>, identity: Identity, api_urls: &
             tracing::error!(%error, "cannot start the loaded kernel");
         }
         let Some(found) = found.filter(|it| !it.start_kernel) else {
-            tracing::warn!("the cluster has given this agent up; exiting");
+            tracing::warn!("the site has given up on this agent; exiting");
             // Tells the ramdisk not to restart the agent, which would be refused again.
             std::fs::write(machine.state_dir().join("revoked"), "").ok();
             return;

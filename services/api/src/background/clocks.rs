@@ -60,7 +60,7 @@ async fn correct(api: &Api) {
         return;
     }
     match api.submit(api.own_caller(), CommandBody::CorrectClock {}).await {
-        Ok(_) => tracing::warn!("the ledger's time was ahead of the clocks, and has been set back"),
-        Err(error) => tracing::warn!(%error, "cannot set the ledger's time back yet"),
+        Ok(_) => tracing::warn!("the site's time was ahead of the clocks, and has been set back"),
+        Err(error) => tracing::warn!(%error, "cannot set the site's time back yet"),
     }
 }

@@ -17,7 +17,7 @@ const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// Why a member serves no requests.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotReady {
-    #[error("the ledger has failed: {failure}")]
+    #[error("the API service's data store has failed: {failure}")]
     Failed { failure: String },
     #[error("waiting for {what}")]
     Waiting { what: String },

@@ -55,10 +55,10 @@ pub(crate) fn monitor(api: &Arc<Api>, commands: &CommandMetrics) -> Monitor {
     let gauges = ScrapedGauges::default();
     let r = &mut registry;
     let CommandMetrics { commands, commit_seconds } = commands.clone();
-    r.register("commands", "Commands that this member proposed", commands);
+    r.register("commands", "Commands that this API service proposed", commands);
     r.register(
         "commit_seconds",
-        "Time from a proposal until this member applied it",
+        "Time from a proposal until this API service applied it",
         commit_seconds,
     );
     gauges.register(r);
@@ -80,12 +80,16 @@ impl ScrapedGauges {
         r.register("clock_timestamp_seconds", "This host's own clock", self.clock.clone());
         r.register(
             "ledger_ahead_seconds",
-            "Lead of the ledger's time over the majority of the clocks",
+            "Lead of the site's time over the majority of the clocks",
             self.ledger_ahead.clone(),
         );
         r.register("raft_term", "Raft term", self.term.clone());
-        r.register("raft_is_leader", "1 if this member leads", self.is_leader.clone());
-        r.register("raft_has_leader", "1 if this member knows a leader", self.has_leader.clone());
+        r.register("raft_is_leader", "1 if this API service leads", self.is_leader.clone());
+        r.register(
+            "raft_has_leader",
+            "1 if this API service knows a leader",
+            self.has_leader.clone(),
+        );
         r.register("raft_log_index", "Newest log entry held here", self.log_index.clone());
         r.register(
             "raft_applied_index",
@@ -99,7 +103,7 @@ impl ScrapedGauges {
         );
         r.register(
             "raft_member_lag",
-            "Log entries that a member lacks; reported by the leader",
+            "Log entries that an API service lacks; reported by the leader",
             self.member_lag.clone(),
         );
         r.register("nodes", "Nodes in each provision state", self.nodes.clone());

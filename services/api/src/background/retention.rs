@@ -41,7 +41,7 @@ pub(crate) async fn run(api: Arc<Api>) {
         };
         let Some(before) = before else {
             tracing::info!(
-                "no events are dropped: a conductor is silent, older than this member, behind with publishing, or has a clock \
+                "no events are dropped: a conductor is silent, older than this API service, behind with publishing, or has a clock \
                  that is behind"
             );
             continue;

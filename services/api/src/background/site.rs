@@ -56,7 +56,7 @@ pub(crate) async fn report_files(api: Arc<Api>) {
         if let Err(error) =
             report(&api, api.is_leader() || started.elapsed() > FOLLOWER_DELAY).await
         {
-            tracing::warn!(%error, "this member's settings and tokens are not recorded yet");
+            tracing::warn!(%error, "this API service's settings and tokens are not recorded yet");
         }
         sleep(REPORT_INTERVAL).await;
     }

@@ -20,8 +20,7 @@ const POLL_PERIOD: Duration = Duration::from_secs(2);
 /// `GET /cluster`
 pub(super) async fn page(State(dashboard): Shared) -> HtmlResponse<String> {
     let sections = sections(&dashboard).await;
-    let page =
-        Page { tab: Tab::Cluster, title: "Cluster", live: Some("/cluster/live"), scripts: &[] };
+    let page = Page { tab: Tab::Cluster, title: "Site", live: Some("/cluster/live"), scripts: &[] };
     HtmlResponse(page.of(&dashboard.api, &sections).into_string())
 }
 
@@ -47,7 +46,7 @@ async fn sections(dashboard: &Dashboard) -> Vec<Section> {
         Section::new(
             "summary",
             html! {
-                div.head { h1 { "Cluster" } (code(&id)) }
+                div.head { h1 { "Site" } (code(&id)) }
                 (summary(&status, state.tip().revision.0, &state.tip().hash.to_string()))
             },
         ),
@@ -64,8 +63,8 @@ fn summary(status: &Status, revision: u64, hash: &str) -> Html {
     html! {
         section.panel.summary {
             (facts(vec![
-                ("This member", html! { (status.member_id) }),
-                ("Leader", match status.leader { Some(leader) => html! { "member " (leader) }, None => html! { span.chip.failed { "none" } } }),
+                ("This API service", html! { (status.member_id) }),
+                ("Leader", match status.leader { Some(leader) => html! { "API service " (leader) }, None => html! { span.chip.failed { "none" } } }),
                 ("Term", html! { (status.term) }),
                 ("Revision", text(&layout::grouped(revision))),
                 ("Log", html! { (index(status.first_log_index)) " – " (index(status.last_log_index)) }),
@@ -83,7 +82,7 @@ fn members(members: &[MemberStatus]) -> Html {
     let number = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), layout::grouped);
     html! {
         section.panel {
-            h2 { "Members" }
+            h2 { "API services" }
             div.scroll tabindex="0" { table {
                 thead { tr { th.right { "Id" } th { "Address" } th { "Role" } th { "Up" } th.right { "Log held up to" } th.right { "Behind by" } } }
                 tbody { @for member in members { tr {
@@ -146,7 +145,7 @@ fn caches(caches: &[CacheContents]) -> Html {
     html! {
         section.panel {
             h2 { "Image caches" }
-            @if caches.is_empty() { p.note { "This member has none in image_caches." } } @else {
+            @if caches.is_empty() { p.note { "This API service has none in image_caches." } } @else {
                 div.scroll tabindex="0" { table {
                     thead { tr { th { "Cache" } th { "State" } th.right { "Images" } th.right { "Stored" } } }
                     tbody { @for cache in caches { tr {
@@ -179,8 +178,8 @@ fn versions(versions: &v1::Versions) -> Html {
                 } } }
             } }
             p.note {
-                "The cluster uses feature level " (versions.feature_level)
-                ". This member supports level " (versions.supported_feature_level) "."
+                "The site uses feature level " (versions.feature_level)
+                ". This API service supports level " (versions.supported_feature_level) "."
             }
         }
     }

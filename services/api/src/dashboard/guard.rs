@@ -65,7 +65,7 @@ pub(super) async fn redact(response: Response) -> Response {
 fn refusal(hosts: &[String], method: &Method, headers: &HeaderMap) -> Option<Problem> {
     if let Some(host) = unknown_host(hosts, headers) {
         let message = format!(
-            "this dashboard is not known as `{host}`; add that name to dashboard_hosts in the member's configuration"
+            "this dashboard is not known as `{host}`; add that name to dashboard_hosts in the API service's configuration"
         );
         return Some(Problem::new(StatusCode::MISDIRECTED_REQUEST, "UNKNOWN_HOST", message));
     }

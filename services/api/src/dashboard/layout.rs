@@ -32,7 +32,7 @@ const TABS: [(Tab, &str, &str); 8] = [
     (Tab::Rollouts, "/rollouts", "Rollouts"),
     (Tab::Firmware, "/firmware", "Firmware"),
     (Tab::Images, "/images", "Images"),
-    (Tab::Cluster, "/cluster", "Cluster"),
+    (Tab::Cluster, "/cluster", "Site"),
     (Tab::Events, "/events", "Events"),
     (Tab::Doctor, "/doctor", "Doctor"),
 ];
@@ -134,18 +134,18 @@ pub(super) fn standing(api: &Api) -> Section {
     let behind = last.saturating_sub(status.applied_index.unwrap_or_default());
     let role = match status.leader {
         Some(leader) if leader == status.member_id => "leads".to_owned(),
-        Some(leader) => format!("follows member {leader}"),
+        Some(leader) => format!("follows API service {leader}"),
         None => String::new(),
     };
-    let title = "Pages are made from this member's own copy of the state, which may be behind the leader's by a moment";
+    let title = "Pages are made from this API service's own copy of the state, which may be behind the leader's by a moment";
     Section::new(
         "standing",
         html! {
             div.standing title=(title) {
                 @if let Err(reason) = health::check_serving(&status) {
-                span.chip.failed { "member " (status.member_id) ": " (reason) "; this may be stale, and nothing can be changed" }
+                span.chip.failed { "API service " (status.member_id) ": " (reason) "; this may be stale, and nothing can be changed" }
             } @else {
-                    span.note { "member " (status.member_id) " " (role) }
+                    span.note { "API service " (status.member_id) " " (role) }
                     span.note { "revision " (grouped(revision.0)) }
                     @if behind > IN_FLIGHT_MAX { span.chip.busy { (grouped(behind)) " entries behind" } }
                 }

@@ -149,7 +149,7 @@ impl Samples {
         } else {
             "no recent commands".to_owned()
         };
-        let rate = format!("{:.1} per second through this member", now(&count));
+        let rate = format!("{:.1} per second through this API service", now(&count));
         let lines = [
             Line { name: "99 %", class: "busy", values: slow },
             Line { name: "half", class: "active", values: half },

@@ -29,7 +29,7 @@ const OF_SITE_USER: Limits = [65_536, 16_384, 512 << 20, 512 << 20];
 const SMALL_BYTES: usize = 16 << 10;
 
 #[derive(Debug, thiserror::Error)]
-#[error("{holder} has reached its limit of {} on this member; retry later", describe(*.resource, *.limit))]
+#[error("{holder} has reached its limit of {} on this API service; retry later", describe(*.resource, *.limit))]
 pub(super) struct Exhausted {
     holder: String,
     resource: Resource,

@@ -17,7 +17,7 @@ pub(crate) fn notice(rest: Option<SocketAddr>, scheme: &str) -> String {
     let place = match rest {
         Some(rest) if rest.ip().is_unspecified() => format!("is on port {}", rest.port()),
         Some(rest) => format!("is at {scheme}://{rest}"),
-        None => "is off; set rest_listen in the member's configuration".to_owned(),
+        None => "is off; set rest_listen in the API service's configuration".to_owned(),
     };
     let text = format!("this port serves gRPC; the Ironic REST API {place}");
     let fault = json!({"faultcode": "Client", "faultstring": text, "debuginfo": null});

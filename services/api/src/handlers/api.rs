@@ -90,7 +90,8 @@ impl Api {
     pub(crate) async fn await_conversion(&self, limit: Duration) -> Result<(), RequestError> {
         tokio::time::timeout(limit, self.ledger.converted()).await.map_err(|_| {
             let waits_for = super::cluster::waits_for(&self.ledger.status()).unwrap_or_default();
-            ErrorKind::Upgrading { message: format!("this member waits for {waits_for}") }.into()
+            ErrorKind::Upgrading { message: format!("this API service waits for {waits_for}") }
+                .into()
         })
     }
 

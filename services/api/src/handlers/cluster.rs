@@ -32,16 +32,16 @@ pub(crate) fn waits_for(status: &bessemer_ledger::Status) -> Option<String> {
     let missing: Vec<_> = conversion.missing.iter().map(ToString::to_string).collect();
     Some(match status.leader {
         None => format!(
-            "a majority of the members to run version {version}, which then converts the data; run \
+            "a majority of the API services to run version {version}, which then converts the data; run \
              `bessemer cluster upgrade`, or restart all other hosts with this version now"
         ),
         Some(leader) if missing.is_empty() => format!(
-            "member {leader} to convert the data; that member's status says if it waits for another"
+            "API service {leader} to convert the data; that API service's status says if it waits for another"
         ),
         Some(_) => format!(
-            "member {} to run version {version}, because it may have the last events; restart it with \
+            "API service {} to run version {version}, because it may have the last events; restart it with \
              this version or, if it is lost, recover with `bessemer init --recover` or `bessemer cluster recover`",
-            missing.join(" and member ")
+            missing.join(" and API service ")
         ),
     })
 }
@@ -285,7 +285,9 @@ fn conductor_id(id: &str) -> Result<ConductorId, RequestError> {
 
 fn member_id(id: u64) -> Result<MemberId, RequestError> {
     if id == 0 {
-        return Err(Invalid::new("id", "0", "is not a member id; ids start at 1").into());
+        return Err(
+            Invalid::new("id", "0", "is not the id of an API service; ids start at 1").into()
+        );
     }
     Ok(MemberId(id))
 }

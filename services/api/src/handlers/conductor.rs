@@ -236,7 +236,7 @@ pub(super) fn check_level(level: u32) -> Result<(), RequestError> {
     }
     let version = env!("CARGO_PKG_VERSION");
     let message =
-        format!("the members run version {version}; restart this conductor with that version");
+        format!("the API services run version {version}; restart this conductor with that version");
     Err(ErrorKind::Upgrading { message }.into())
 }
 

@@ -149,7 +149,7 @@ impl Api {
 pub(crate) fn reached(field: &str, revision: u64, state: &State) -> Result<Revision, RequestError> {
     let newest = state.tip().revision;
     if revision > newest.0 {
-        let restored = state.restored().map_or("", |_| "; the cluster was restored from a backup");
+        let restored = state.restored().map_or("", |_| "; the site was restored from a backup");
         let reason = format!("is beyond the newest revision, {newest}{restored}");
         return Err(Invalid::new(field, &revision.to_string(), reason).into());
     }

@@ -36,7 +36,7 @@ impl Api {
         _request: v1::RotateSecretsRequest,
     ) -> Result<v1::RotateSecretsResponse, RequestError> {
         let Some(path) = &self.config.secret_keys_file else {
-            let reason = "is not set in this member's configuration, so nothing can be sealed";
+            let reason = "is not set in this API service's configuration, so nothing can be sealed";
             return Err(Invalid::new("secret_keys_file", "", reason).into());
         };
         // The member's own copy can be stale, and stays so if the file has become invalid.

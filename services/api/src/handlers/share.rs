@@ -49,7 +49,7 @@ pub(crate) type Subscription = (Follower, mpsc::Sender<Vec<ShareUpdate>>, onesho
 /// Why the changes of a round cannot be sent.
 #[derive(Debug, thiserror::Error)]
 enum RoundError {
-    #[error("the member has applied {count} events at once")]
+    #[error("the API service has applied {count} events at once")]
     TooMany { count: u64 },
     #[error("the events after revision {revision} are not available")]
     Gap { revision: Revision },

@@ -139,7 +139,7 @@ pub(super) async fn authenticate(
         && let Some(host) = unknown_host(hosts, &parts.headers)
     {
         let message = format!(
-            "this API is not known as `{host}`; add that name to dashboard_hosts in the member's configuration"
+            "this API is not known as `{host}`; add that name to dashboard_hosts in the API service's configuration"
         );
         let fault = Fault::new(StatusCode::MISDIRECTED_REQUEST, "UNKNOWN_HOST", message);
         return fault.before_resource().into_response();

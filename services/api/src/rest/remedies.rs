@@ -6,7 +6,7 @@ pub(super) const fn as_request(remedy: Remedy) -> Option<&'static str> {
     Some(match remedy {
         Remedy::ReadAgain => "GET the resource again",
         Remedy::PreviewAgain => "not available; previews need gRPC",
-        Remedy::FollowOperation => "send a new X-Request-Id for a new order",
+        Remedy::FollowOperation => "send a new X-Request-Id for a new operation",
         Remedy::ReleaseHold => "not available; ask an operator of the site",
         Remedy::TakeOver => "PATCH /v1/nodes/NODE to set /driver_info/observe_only to false",
         Remedy::AcceptMachine => "POST /v1/nodes/NODE/vendor_passthru?method=accept_machine",

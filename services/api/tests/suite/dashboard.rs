@@ -95,7 +95,7 @@ async fn pages_comply_with_content_security_policy() {
             let shown = page.replace("http://127.0.0.1", "").replace("http://www.w3.org", "");
             assert!(!shown.contains(forbidden), "{path} has {forbidden}");
         }
-        assert!(page.contains("member 1 leads"), "{path} does not say whose copy it shows");
+        assert!(page.contains("API service 1 leads"), "{path} does not say whose copy it shows");
     }
     for (path, status) in [("/nodes/nobody", 404), ("/nodes/m1/explode", 404), ("/x", 404)] {
         assert_eq!(running.page(path).await.0.as_u16(), status, "{path}");

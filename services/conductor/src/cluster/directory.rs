@@ -27,7 +27,7 @@ const LOOKUPS_MAX: usize = 64;
 
 /// No member answered, so it is unknown whether the node exists.
 #[derive(Debug, thiserror::Error)]
-#[error("no member of the cluster responds; retry")]
+#[error("no API service responds; retry")]
 pub(crate) struct Unavailable;
 
 impl IntoResponse for Unavailable {
@@ -143,7 +143,7 @@ impl Directory {
             Ok(Some(Found { node, secrets: serde_json::from_slice(&url_secrets)?, source_access }))
         });
         found.map_err(|error| {
-            tracing::error!(%error, "cannot read a node from a member; upgrade this conductor");
+            tracing::error!(%error, "cannot read a node from an API service; upgrade this conductor");
             Unavailable
         })
     }

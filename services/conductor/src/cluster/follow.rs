@@ -50,7 +50,7 @@ pub(crate) async fn follow(members: Arc<Members>, mut followers: Followers) {
         if let Err(status) = follow_one(&members, &mut followers).await {
             tracing::info!(
                 error = status.message(),
-                "replication stream ended; trying another member"
+                "replication stream ended; trying another API service"
             );
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -59,7 +59,7 @@ pub(crate) async fn follow(members: Arc<Members>, mut followers: Followers) {
 
 async fn follow_one(members: &Members, followers: &mut Followers) -> Result<(), Status> {
     let follower = followers.follower.clone();
-    let updates = members.ask("follow the cluster", |channel| open(channel, &follower)).await;
+    let updates = members.ask("follow the site", |channel| open(channel, &follower)).await;
     let member = members.current();
     let ended = follow_share(updates, followers).await;
     // A share that cannot be read comes from a member of another version.
@@ -84,7 +84,7 @@ async fn open(channel: Channel, follower: &Follower) -> Result<Streaming<ShareUp
 async fn next<T>(updates: &mut Streaming<T>) -> Result<Option<T>, Status> {
     timeout(SILENCE_MAX, updates.message())
         .await
-        .map_err(|_| Status::deadline_exceeded("the member's stream timed out"))?
+        .map_err(|_| Status::deadline_exceeded("the API service's stream timed out"))?
 }
 
 async fn follow_share(
@@ -115,7 +115,7 @@ async fn follow_share(
 async fn decode(state: Vec<u8>) -> Result<State, Status> {
     let decoded = tokio::task::spawn_blocking(move || State::decode(&state)).await;
     decoded.map_err(data_loss)?.map_err(|error| {
-        data_loss(format!("the member's state cannot be read: {error}; if it runs an earlier version, run `bessemer cluster upgrade`"))
+        data_loss(format!("the API service's state cannot be read: {error}; if it runs an earlier version, run `bessemer cluster upgrade`"))
     })
 }
 

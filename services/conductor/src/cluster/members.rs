@@ -108,7 +108,7 @@ impl Members {
     fn set_voters(&self, addresses: &[String]) {
         let url = |address| format!("{}://{address}", self.transport.scheme());
         if let Err(error) = self.update(&addresses.iter().map(url).collect::<Vec<_>>()) {
-            tracing::warn!(%error, "a member's address is invalid");
+            tracing::warn!(%error, "an API service's address is invalid");
         }
     }
 
@@ -126,7 +126,7 @@ impl Members {
                 None => connect(&self.transport, &self.cluster, url, votes),
             })
             .collect::<Result<Arc<[_]>, _>>()?;
-        tracing::info!(?voters, "cluster membership changed");
+        tracing::info!(?voters, "the list of API services changed");
         *self.known.write() = known;
         Ok(())
     }
@@ -159,7 +159,7 @@ pub(crate) async fn learn(members: Arc<Members>) {
     loop {
         if !members.is_reported.swap(false, Ordering::Relaxed) {
             let answer = members
-                .ask("list the members", |channel| {
+                .ask("list the API services", |channel| {
                     let mut client = ClusterServiceClient::new(channel);
                     async move { client.list_members(ListMembersRequest {}).await }
                 })

@@ -53,7 +53,7 @@ impl Members {
                     tracing::warn!(error = status.message(), "{what}: waiting for the upgrade");
                 }
                 Err(status) => {
-                    tracing::info!(error = status.message(), code = ?status.code(), "{what}: asking another member");
+                    tracing::info!(error = status.message(), code = ?status.code(), "{what}: asking another API service");
                 }
             }
             self.fail_over(&member);

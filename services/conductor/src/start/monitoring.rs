@@ -50,7 +50,7 @@ pub(crate) fn monitor(
         ready: Box::new(move || {
             let held = told.has_lease();
             held.then_some(()).ok_or_else(|| {
-                "holds no lease: its heartbeats do not reach the cluster's leader, or that runs another version".to_owned()
+                "holds no lease: its heartbeats do not reach the site's leader, or that runs another version".to_owned()
             })
         }),
     }

@@ -174,7 +174,8 @@ async fn receive(manager: &Manager, view: &View, path: &Path) -> Result<Draft, E
     let mut writer = BackupWriter::new(&draft.file, compresses);
     loop {
         let next = timeout(SILENCE_TIMEOUT, slices.message()).await;
-        let next = next.map_err(|_| Error::Backup("the member has stopped sending".to_owned()))?;
+        let next =
+            next.map_err(|_| Error::Backup("the API service has stopped sending".to_owned()))?;
         let Some(next) = next.map_err(|it| Error::Backup(it.message().to_owned()))? else { break };
         if Space::of(path).map_err(&failed)?.spare_bytes() < next.slice.len() as u64 {
             return Err(failed(ErrorKind::StorageFull.into()));

@@ -100,11 +100,11 @@ impl Manager {
 /// A running member keeps writing to its deleted files, and notices the loss only at its start.
 fn lost_data(data_dir: &Path) -> Option<&'static str> {
     if !data_dir.join("member").exists() {
-        return Some("holds no member's data");
+        return Some("holds no data of an API service");
     }
     let lacks_log = match data_dir.join("log").read_dir() {
         Ok(mut files) => files.next().is_none(),
         Err(error) => error.kind() == ErrorKind::NotFound,
     };
-    lacks_log.then_some("has lost its Raft log; take a backup before the member stops")
+    lacks_log.then_some("has lost its Raft log; take a backup before the API service stops")
 }

@@ -80,7 +80,7 @@ async fn visit(notice: Notice, ca_keys: &[String]) -> Option<(u64, String)> {
         (Ok(Ok(response)), _) if !response.get_ref().refusal.is_empty() => {
             response.into_inner().refusal
         }
-        (_, true) => "its manager is down, too old, or has not stopped its member".to_owned(),
+        (_, true) => "its manager is down, too old, or has not stopped its API service".to_owned(),
         (_, false) => return None,
     };
     Some((host_id, format!("retired host {host_id} at {address} still answers: {reason:.200}")))

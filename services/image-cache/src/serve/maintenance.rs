@@ -42,7 +42,7 @@ impl ImageMaintenanceService for Maintenance {
             && let own = self.maintainer.get_or_init(|| cluster_id.clone())
             && own != cluster_id
         {
-            return Err(Status::failed_precondition(format!("cluster {own} maintains it")));
+            return Err(Status::failed_precondition(format!("site {own} maintains it")));
         }
         let this = self.clone();
         let inventory = blocking(move || {

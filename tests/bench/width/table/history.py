@@ -57,7 +57,7 @@ FEATURES = [
     Feature(
         "restore",
         FLEET,
-        [cli(f"{RESTORE} --no-start", "The backup restores cluster")],
+        [cli(f"{RESTORE} --no-start", "The backup restores site")],
         before=[BACKUP],
         reads_history=True,
     ),

@@ -74,9 +74,9 @@ async fn a_member_is_replaced_and_the_leader_killed_under_load() {
         assert!(said(&output).contains("learner"), "{output:?}");
     }
     let promote = ["cluster", "promote", "4", "--wait", "--timeout", "180s"];
-    assert!(said(&cluster.bessemer(&[2], &promote).unwrap()).contains("member 4 is a voter"));
+    assert!(said(&cluster.bessemer(&[2], &promote).unwrap()).contains("API service 4 is a voter"));
     let removed = cluster.bessemer(&[2, 3, 4], &["cluster", "remove", "1"]).unwrap();
-    assert!(said(&removed).contains("member 1 was removed"), "{removed:?}");
+    assert!(said(&removed).contains("API service 1 was removed"), "{removed:?}");
     let status = cluster.members[0].ended(END_LIMIT).await.unwrap();
     assert!(!status.success());
     assert!(cluster.members[0].log().contains("was removed"), "{}", cluster.last_words());
@@ -102,11 +102,11 @@ async fn invalid_membership_change_exits_with_code_2() {
     let cluster = Cluster::start(&options).await.unwrap();
     let address = cluster.member_address(2);
     let cases: [(&[&str], &str); 5] = [
-        (&["cluster", "promote", "9"], "no member 9; the members are 1, 2, 3"),
-        (&["cluster", "add", "2", "10.0.0.1:1"], "member 2 has address"),
-        (&["cluster", "add", "9", &address], "member 2 has address"),
+        (&["cluster", "promote", "9"], "no API service 9; the API services are 1, 2, 3"),
+        (&["cluster", "add", "2", "10.0.0.1:1"], "API service 2 has address"),
+        (&["cluster", "add", "9", &address], "API service 2 has address"),
         (&["cluster", "add", "9", "10.0.0.1"], "HOST:PORT"),
-        (&["cluster", "transfer-leader", "9"], "no member 9"),
+        (&["cluster", "transfer-leader", "9"], "no API service 9"),
     ];
     for (arguments, reason) in cases {
         let output = cluster.bessemer(&[1, 2, 3], arguments).unwrap();
@@ -152,5 +152,8 @@ async fn doctor_does_not_advise_recovery_on_a_member_that_has_not_joined() {
     let output = cluster.bessemer(&[new], &["doctor"]).unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
     assert!(!output.status.success(), "{report}");
-    assert!(report.contains("member 2 has not joined") && !report.contains("recover"), "{report}");
+    assert!(
+        report.contains("API service 2 has not joined") && !report.contains("recover"),
+        "{report}"
+    );
 }

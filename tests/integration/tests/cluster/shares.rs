@@ -35,7 +35,7 @@ async fn conductor_answers_the_boot_script_of_a_node_outside_its_share() {
     cluster.members[0].kill();
     let waiting = script("52-54-00-00-09-01").await;
     assert!(
-        waiting.contains("no member of the cluster responds") && !waiting.contains("sanboot"),
+        waiting.contains("no API service responds") && !waiting.contains("sanboot"),
         "{waiting}"
     );
 }

@@ -287,7 +287,7 @@ async fn certificates_change_without_a_restart() {
     wait_for("a doctor who sees that a certificate ends", PATIENCE, async || {
         let output = cluster.bessemer(&[1], &["doctor"]).map_err(|error| error.to_string())?;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        let is_told = said.contains("the certificate of member 1 expires in 4d");
+        let is_told = said.contains("the certificate of API service 1 expires in 4d");
         is_told.then_some(()).ok_or(said)
     })
     .await

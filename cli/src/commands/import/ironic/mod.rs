@@ -38,8 +38,8 @@ pub(crate) struct Import {
     passwords: Option<PathBuf>,
     #[command(flatten)]
     selection: Selection,
-    /// Leave the machines to Ironic: the new nodes refuse orders, and no change reaches their BMCs
-    /// or switches. A map in --passwords can name a read-only BMC account
+    /// Leave the machines to Ironic: the nodes refuse operations, and no change reaches their
+    /// BMCs or switches. A map in --passwords can name a read-only BMC account
     #[arg(long)]
     observe_only: bool,
     /// Put the selected nodes into maintenance in Ironic, copy their current state, and control

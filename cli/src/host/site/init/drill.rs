@@ -61,7 +61,7 @@ impl Init {
         self.write(setup, None)?;
         let restored = restoration.write_data(dirs, &own)?.backup;
         print(&format!(
-            "The backup restores cluster {} at revision {} of {}.\n",
+            "The backup restores site {} at revision {} of {}.\n",
             restored.cluster_id,
             restored.revision,
             at(&restored)
@@ -73,7 +73,7 @@ impl Init {
         let mut config = configs::member(dirs)?;
         config.image_caches.clear();
         let member = bessemer_api::start(config, stop).await.map_err(|error| {
-            failed("the drill's member did not start")(error)
+            failed("the drill's API service did not start")(error)
                 .hint("on a host of a site, give another address, such as --address 127.0.0.2")
         })?;
         let contexts = directory.path().join("contexts.toml");
@@ -86,6 +86,6 @@ impl Init {
             SocketAddr::new(self.address, 6389),
             dirs.file("dashboard-token").display(),
         ))?;
-        member.stopped().await.map_err(failed("the drill's member has failed"))
+        member.stopped().await.map_err(failed("the drill's API service has failed"))
     }
 }

@@ -179,13 +179,13 @@ impl Init {
                 "{} was not written by `bessemer init`",
                 foreign.display()
             ))
-            .hint("move the configurations away if this host runs no cluster, or give --dir"));
+            .hint("move the configurations away if this host runs no site, or give --dir"));
         }
         if !dirs.file("api.toml").exists() {
             let data = dirs.var().join("api");
             if restore::has_data(&data) {
                 return Err(Failure::refused(format!(
-                    "{} holds a member's data, and its configuration is missing",
+                    "{} holds an API service's data, and its configuration is missing",
                     data.display()
                 ))
                 .hint("restore the configuration, or move the data away"));

@@ -195,9 +195,10 @@ impl Init {
         }
         check_down(&own.others)?;
         if let Some(host) = others.find(|it| recover::accepts_connections((**it, ports::MEMBER))) {
-            return Err(Failure::refused(format!("the member at {host} is still running")).hint(
-                "a site that has a quorum needs no recovery; otherwise stop that host first",
-            ));
+            return Err(Failure::refused(format!("the API service at {host} is still running"))
+                .hint(
+                    "a site that has a quorum needs no recovery; otherwise stop that host first",
+                ));
         }
         let mut changes = keep_only(own, &own.others);
         let mut files = Vec::new();
@@ -316,7 +317,7 @@ fn finish(
     dirs.remove(RETIRED_FILE)?;
     let backup = &restored.backup;
     print(&format!(
-        "Cluster {} continues from revision {} of {}. Its other hosts are retired.\n\
+        "Site {} continues from revision {} of {}. Its other hosts are retired.\n\
          Later changes are lost, including revocations: check `bessemer token list`.\n\
          If a lost or retired host's disk is not erased, run `bessemer host rotate-authority`.\n\
          Every node is held: review `bessemer cluster holds`, then `bessemer cluster release`.\n\n",

@@ -64,7 +64,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
         feature_level: FeatureLevel,
     },
-    /// The cluster was upgraded, and the rules of a higher feature level are now in effect.
+    /// The site was upgraded, and the rules of a higher feature level are now in effect.
     #[serde(rename = "cluster.feature_level_raised")]
     #[strum(serialize = "cluster.feature_level_raised")]
     FeatureLevelRaised {
@@ -703,8 +703,8 @@ pub enum Event {
     #[serde(rename = "node.vacancy_confirmed")]
     #[strum(serialize = "node.vacancy_confirmed")]
     VacancyConfirmed {},
-    /// An upgrade after a crash has decided the node's last order again. The work waits for an
-    /// operator, because the earlier version may have refused that order.
+    /// An upgrade after a crash has decided the node's last request again. The work waits for an
+    /// operator, because the earlier version may have refused that request.
     #[serde(rename = "node.held")]
     #[strum(serialize = "node.held")]
     NodeHeld {},

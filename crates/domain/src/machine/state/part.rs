@@ -38,7 +38,7 @@ impl State {
 
     /// The node that an order's events are about, and a state with only that node after them.
     pub(crate) fn dry_run(&self, events: &[(Subject, Event)]) -> Result<(&Node, Self), Invalid> {
-        let no_order = || Invalid::new("action", "", "is not an order for a node");
+        let no_order = || Invalid::new("action", "", "is not an operation on a node");
         let Some((subject @ Subject::Node(id), _)) = events.first() else { return Err(no_order()) };
         let mut after = self.part([Subject::Cluster, subject.clone()]);
         // The cleaning that follows an undeployment can have a runbook.

@@ -197,12 +197,12 @@ error_codes! {
     ///
     /// Remedy: start the stopped voters, or remove dead ones first.
     QuorumAtRisk = "QUORUM_AT_RISK", FailedPrecondition;
-    /// A membership change did not finish in time.
+    /// A change to the list of API services did not finish in time.
     ///
     /// Remedy: retry; the change is idempotent.
     ChangeUnfinished = "CHANGE_UNFINISHED", DeadlineExceeded;
-    /// An upgrade is unfinished: the member waits for the conversion of its data, or the calling
-    /// conductor has another version.
+    /// An upgrade is unfinished: the API service waits for the conversion of its data, or the
+    /// calling conductor has another version.
     ///
     /// Remedy: retry. If it persists, `bessemer cluster status` names the next step.
     Upgrading = "UPGRADING", Unavailable;

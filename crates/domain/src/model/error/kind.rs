@@ -228,7 +228,7 @@ pub enum ErrorKind {
         node: String,
     },
     /// The cluster is already initialised.
-    #[error("the cluster was initialised before (revision {revision})")]
+    #[error("the site was initialised before (revision {revision})")]
     AlreadyInitialised {
         /// The newest revision.
         revision: Revision,
@@ -267,7 +267,7 @@ pub enum ErrorKind {
     /// An upgrade is unfinished.
     #[error("{message}")]
     Upgrading { message: String },
-    #[error("no leader is known; the members are electing one, or too few of them are up")]
+    #[error("no leader is known; the API services are electing one, or too few of them are up")]
     NoLeader,
     #[error("{operation} was not done within {limit:?}; retry with the same command id")]
     TimedOut { operation: String, limit: Duration },
@@ -286,7 +286,7 @@ pub enum ErrorKind {
         last: String,
     },
     /// A member cannot reach a conductor.
-    #[error("this member cannot reach the conductor at {address}: {reason}")]
+    #[error("this API service cannot reach the conductor at {address}: {reason}")]
     ConductorUnreachable {
         /// The conductor's advertised address.
         address: String,
@@ -340,7 +340,7 @@ pub enum ErrorKind {
     },
     /// Retention has dropped the requested events.
     #[error(
-        "{what} are no longer retained: by event_retention_days, history begins with revision {first} at this member"
+        "{what} are no longer retained: by event_retention_days, history begins with revision {first} at this API service"
     )]
     EventsDropped {
         what: String,
@@ -348,7 +348,7 @@ pub enum ErrorKind {
         first: u64,
     },
     /// The member has stopped or is about to.
-    #[error("this member is stopping; use another member")]
+    #[error("this API service is stopping; use another API service")]
     Stopping,
     /// Stored data is unusable.
     #[error("stored data cannot be used: {what}")]

@@ -239,7 +239,7 @@ impl RequestError {
                 self.field("holder")?
             ),
             Cause::OperationExists => format!(
-                "an order with this id was accepted before, as operation {}; nothing was done",
+                "a request with this id was accepted before, as operation {}; nothing was done",
                 self.field("operation")?
             ),
             Cause::IdUsed => format!(

@@ -200,7 +200,7 @@ pub fn bind(state: &State, command: &Command, facts: &str) -> PreviewCondition {
         // `decide` normally repeats the rejection, before it looks at the conditions.
         Err(refused) => {
             let reason = format!(
-                "has changed since the order was refused ({}). Nothing was done; preview it again",
+                "has changed since the request was refused ({}). Nothing was done; preview it again",
                 refused.kind()
             );
             let invalid = Invalid::new("node", "", reason);
@@ -344,7 +344,7 @@ impl Preview {
         for name in rules.policy.skip_volumes.iter().filter(|name| !is_listed(name)) {
             self.notes.push(format!(
                 "the inventory does not show the protected {}: it is kept if the machine has it, \
-                 and otherwise the order stops before it writes",
+                 and otherwise the operation stops before it writes",
                 json!({ "volume_name": name })
             ));
         }
@@ -367,7 +367,7 @@ impl Preview {
             && work.others != Fate::AtRisk
             && problem.reason != Reason::ProtectedDiskMissing;
         self.notes.push(format!(
-            "if the disks are as listed, the order stops with {}: {}",
+            "if the disks are as listed, the operation stops with {}: {}",
             problem.reason.as_str(),
             problem.message
         ));
@@ -392,7 +392,9 @@ impl Preview {
                 names.push("a disk of properties.expected_disks".to_owned());
             }
             self.notes.extend(names.iter().map(|disk| {
-                format!("{disk} was missing; unless it is back, the order stops with DISKS_MISSING")
+                format!(
+                    "{disk} was missing; unless it is back, the operation stops with DISKS_MISSING"
+                )
             }));
         }
         if survey.source == Source::PythonAgent
@@ -401,7 +403,7 @@ impl Preview {
                 disk::queries::python_agent_root(state, &self.node)
         {
             self.would_fail = true;
-            self.notes.push(format!("the order stops with {}: {message}", reason.as_str()));
+            self.notes.push(format!("the operation stops with {}: {message}", reason.as_str()));
         }
     }
 

@@ -27,7 +27,7 @@ pub fn of_order(state: &State, node: &Node, action: &Action) -> Vec<String> {
             if cleans { "cleaning or a deployment erases it" } else { "the inspection stops it" };
         warnings.push(format!(
             "the machine has a system that is not adopted, and {effect}; `node abort` stops \
-             this order, and `node adopt` keeps the system"
+             this operation, and `node adopt` keeps the system"
         ));
     }
     if *action == Action::Undeploy
@@ -155,7 +155,7 @@ pub fn of_allocation(state: &State, node: &Node, project: Option<&str>) -> Optio
     (project != Some(allocation.spec.owner.as_str())).then(|| {
         format!(
             "the node is allocated to {}, whose owner may expect to deploy it; if that is you, \
-             name the allocation in the order",
+             name the allocation in the request",
             state.allocation_label(allocation.id)
         )
     })

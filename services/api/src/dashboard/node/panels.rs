@@ -241,7 +241,7 @@ fn write(write: &v1::WriteReport) -> Html {
     html! {
         h3 { "Written" }
         (list(vec![
-            ("Root device", code(&write.device)),
+            ("Root disk", code(&write.device)),
             ("Image", text(&quantity::bytes(write.image_bytes))),
             ("On the wire", text(&quantity::bytes(write.wire_bytes))),
             ("Found on the disk", if write.resumed_bytes > 0 { text(&quantity::bytes(write.resumed_bytes)) } else { html! {} }),

@@ -129,6 +129,6 @@ fn lost(error: &NotOpened) -> Invalid {
 }
 
 fn no_keys() -> Invalid {
-    let reason = "needs secret_keys_file in the configuration of every member and conductor";
+    let reason = "needs secret_keys_file in the configuration of every API service and conductor";
     Invalid::new(SEAL_CONFIG_DRIVES.name, "true", reason)
 }

@@ -57,7 +57,7 @@ impl ExaminedSite<'_> {
         let hosts = self.site().running_hosts().count();
         let message = format!("NATS runs on {} of {hosts} hosts", running.len());
         let advice = if !self.cluster.has_quorum {
-            "after a restart, it starts only once the members have a quorum".to_owned()
+            "after a restart, it starts only once the API services have a quorum".to_owned()
         } else if down.is_empty() {
             "install nats-server on three hosts; upgraded ones need nats.url=hosts".to_owned()
         } else {
@@ -81,7 +81,7 @@ impl ExaminedSite<'_> {
             let time = quantity::duration(stalled_for);
             subject.problem(
                 format!("the stream is stalled: it has taken nothing from {id} for {time}"),
-                "that conductor's log has the error; the events wait in the ledger",
+                "that conductor's log has the error; the events wait in the site's history",
             );
         } else if behind_for(&condition, self.cluster.now) > Some(BACKLOG_USUAL) {
             subject.unknown(format!("the stream has not confirmed all events of {id} yet"));

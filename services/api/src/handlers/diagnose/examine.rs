@@ -29,7 +29,7 @@ pub(super) fn examine(seen: &Observations) -> Vec<Finding> {
 fn images(seen: &Observations) -> Vec<Finding> {
     let mut subject = Subject("images", Vec::new());
     if let Err(reason) = &seen.images {
-        let advice = "start an image cache, and name it in `image_caches` of every member";
+        let advice = "start an image cache, and name it in `image_caches` of every API service";
         subject.problem(format!("no image cache answers: {reason}"), advice);
     }
     subject.or_healthy(|| format!("{} prepared", seen.images.as_ref().unwrap_or(&0)))
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(
             messages,
             [
-                "all 3 answer; member 2 leads in term 0",
+                "all 3 answer; API service 2 leads in term 0",
                 "2 online",
                 "4 prepared",
                 "1, none of them failed or late",
@@ -192,7 +192,7 @@ mod tests {
             (
                 |seen| seen.members[2].said = Err(failed("refused")),
                 vec![
-                    (Problem, "member 3 at h3:1 does not answer: refused"),
+                    (Problem, "API service 3 at h3:1 does not answer: refused"),
                     (Warning, "2 of 3 voters"),
                 ],
             ),
@@ -203,7 +203,7 @@ mod tests {
                 },
                 vec![(
                     Warning,
-                    "member 3 answers the leader, and not the examining member: no such host",
+                    "API service 3 answers the leader, and not the examining API service: no such host",
                 )],
             ),
             (|seen| seen.has_quorum = false, vec![(Problem, "no leader confirms a read")]),
@@ -216,26 +216,29 @@ mod tests {
                     }
                 },
                 vec![
-                    (Problem, "member 2"),
-                    (Problem, "member 3"),
+                    (Problem, "API service 2"),
+                    (Problem, "API service 3"),
                     (Problem, "1 of 3 voters answer, and 2"),
                 ],
             ),
             (|seen| seen.members[0] = member(1, 3), vec![(Warning, "different leaders: 2, 3")]),
-            (|seen| seen.members[0] = member(1, 0), vec![(Problem, "member 1 knows no leader")]),
+            (
+                |seen| seen.members[0] = member(1, 0),
+                vec![(Problem, "API service 1 knows no leader")],
+            ),
             (
                 |seen| seen.members[1].said.as_mut().unwrap().skew = Duration::from_secs(7),
-                vec![(Warning, "the clock of member 2 is 7.0s from")],
+                vec![(Warning, "the clock of API service 2 is 7.0s from")],
             ),
             (
                 |seen| seen.members[1].said.as_mut().unwrap().status.version = "2".into(),
-                vec![(Warning, "members run versions 1, 2")],
+                vec![(Warning, "the API services run versions 1, 2")],
             ),
             (
                 |seen| {
                     seen.processes.push(process("conductor", "c1", "0", ""));
                 },
-                vec![(Warning, "conductor c1 runs version 0, and members run 1")],
+                vec![(Warning, "conductor c1 runs version 0, and the API services run 1")],
             ),
             (
                 |seen| {
@@ -270,7 +273,7 @@ mod tests {
                     seen.conductors[1].condition = Some(condition);
                 },
                 vec![
-                    (Warning, "the certificate of member 1 expires in 3d"),
+                    (Warning, "the certificate of API service 1 expires in 3d"),
                     (Problem, "the certificate of conductor c2 has expired"),
                     (Warning, "c2 has had events to publish for 1m"),
                 ],

@@ -15,9 +15,9 @@ pub(super) fn findings(seen: &Observations) -> Vec<Finding> {
         let id = status.member_id;
         for name in &status.unusable_sealing_keys {
             let message = if status.sealing_key_digests.contains_key(name) {
-                format!("the sealing key {name} of member {id} opens none of its secrets")
+                format!("the sealing key {name} of API service {id} opens none of its secrets")
             } else {
-                format!("member {id} lacks the sealing key {name}, which stored secrets need")
+                format!("API service {id} lacks the sealing key {name}, which stored secrets need")
             };
             subject.problem(message, ADVICE);
         }
@@ -27,8 +27,11 @@ pub(super) fn findings(seen: &Observations) -> Vec<Finding> {
     }
     for (name, by_digest) in holders.iter().filter(|(_, it)| it.len() > 1) {
         let groups: Vec<_> = by_digest.values().map(listed).collect();
-        let groups = groups.join(" and member ");
-        subject.problem(format!("the sealing key {name} differs between member {groups}"), ADVICE);
+        let groups = groups.join(" and API service ");
+        subject.problem(
+            format!("the sealing key {name} differs between API service {groups}"),
+            ADVICE,
+        );
     }
     subject.1
 }

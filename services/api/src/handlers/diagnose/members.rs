@@ -22,9 +22,9 @@ pub(super) fn not_joined(member_id: u64) -> Finding {
     Finding {
         severity: Severity::Problem,
         about: "members",
-        message: format!("member {member_id} has not joined a cluster, and cannot examine one"),
-        advice: "ask another member with --api; `bessemer serve` joins a site's host, \
-                 and `bessemer cluster add` any other member"
+        message: format!("API service {member_id} has not joined a site, and cannot examine one"),
+        advice: "ask another API service with --api; `bessemer serve` joins a site's host, \
+                 and `bessemer cluster add` any other API service"
             .to_owned(),
     }
 }
@@ -34,7 +34,7 @@ pub(super) fn unconverted(member_id: u64, waits_for: &str) -> Finding {
     Finding {
         severity: Severity::Problem,
         about: "members",
-        message: format!("member {member_id} waits for {waits_for}"),
+        message: format!("API service {member_id} waits for {waits_for}"),
         advice: String::new(),
     }
 }
@@ -45,11 +45,11 @@ pub(super) fn members(seen: &Observations) -> Vec<Finding> {
         one_member(&mut subject, member, said, seen.has_hosts);
         if let Ok(said) = said {
             let expires_at = said.status.certificate_expires_at.as_ref();
-            certificate(&mut subject, &format!("member {}", member.id), expires_at, seen.now);
+            certificate(&mut subject, &format!("API service {}", member.id), expires_at, seen.now);
             let file = &said.status.unapplied_commands_file;
             if !file.is_empty() {
                 subject.warn(
-                    format!("the upgrade did not apply some of the last commands in the log of member {}; the earlier version may have accepted them", member.id),
+                    format!("the upgrade did not apply some of the last commands in the log of API service {}; the earlier version may have accepted them", member.id),
                     format!("read {file} on its host, repeat the requests that you still need, and delete the file"),
                 );
             }
@@ -69,7 +69,7 @@ pub(super) fn members(seen: &Observations) -> Vec<Finding> {
     } else if !seen.has_quorum {
         subject.problem(
             "the voters answer, and no leader confirms a read: nothing is accepted".to_owned(),
-            "check the members' load, the latency of their disks, and the network between them",
+            "check the load of the API services, the latency of their disks, and the network between them",
         );
     } else if count == 1 {
         let message = "there is one voter: while it is down, nothing is accepted".to_owned();
@@ -81,7 +81,7 @@ pub(super) fn members(seen: &Observations) -> Vec<Finding> {
         subject.warn(message, advice);
     } else if answering == majority {
         let message =
-            format!("{answering} of {count} voters answer: one more failure stops the cluster");
+            format!("{answering} of {count} voters answer: one more failure stops the site");
         subject.warn(
             message,
             if answering == count {
@@ -95,20 +95,21 @@ pub(super) fn members(seen: &Observations) -> Vec<Finding> {
     let leaders: BTreeSet<_> =
         said().map(|said| said.status.leader_id).filter(|id| *id > 0).collect();
     if leaders.len() > 1 {
-        let message = format!("members name different leaders: {}", listed(&leaders));
+        let message = format!("the API services name different leaders: {}", listed(&leaders));
         subject.warn(
             message,
-            "retry: an election takes a second; if this persists, check the network between the members",
+            "retry: an election takes a second; if this persists, check the network between the API services",
         );
     }
     let versions = member_versions(seen);
     if versions.len() > 1 {
-        subject.warn(format!("members run versions {}", listed(&versions)), FINISH_UPGRADE);
+        subject
+            .warn(format!("the API services run versions {}", listed(&versions)), FINISH_UPGRADE);
     }
     subject.or_healthy(|| {
         let term = said().map(|said| said.status.term).max().unwrap_or_default();
         format!(
-            "all {} answer; member {} leads in term {term}",
+            "all {} answer; API service {} leads in term {term}",
             seen.members.len(),
             listed(&leaders)
         )
@@ -125,40 +126,49 @@ fn one_member(
     let said = match said {
         Ok(said) => said,
         Err(reason) if member.up == Some(true) => {
-            let message =
-                format!("member {id} answers the leader, and not the examining member: {reason}");
-            return subject
-                .warn(message, format!("check the network between the members and {address}"));
+            let message = format!(
+                "API service {id} answers the leader, and not the examining API service: {reason}"
+            );
+            return subject.warn(
+                message,
+                format!("check the network between the API services and {address}"),
+            );
         }
         Err(reason) => {
             let remove = if is_host { "host retire" } else { "cluster remove" };
             let advice = format!(
                 "start it; if its computer is gone for good, `bessemer {remove} {id}` and add another one"
             );
-            return subject
-                .problem(format!("member {id} at {address} does not answer: {reason}"), advice);
+            return subject.problem(
+                format!("API service {id} at {address} does not answer: {reason}"),
+                advice,
+            );
         }
     };
     if !said.status.waits_for.is_empty() {
-        let message = format!("member {id} takes no part: it waits for {}", said.status.waits_for);
+        let message =
+            format!("API service {id} takes no part: it waits for {}", said.status.waits_for);
         subject.problem(message, "");
     } else if said.status.feature_level < bessemer_domain::FeatureLevel::CURRENT.0 {
         subject.problem(
-            format!("member {id} takes no part: it still runs version {}", said.status.version),
+            format!(
+                "API service {id} takes no part: it still runs version {}",
+                said.status.version
+            ),
             FINISH_UPGRADE,
         );
     } else if said.status.leader_id == 0 {
         subject.problem(
-            format!("member {id} knows no leader"),
-            "see whether it reaches the other members",
+            format!("API service {id} knows no leader"),
+            "see whether it reaches the other API services",
         );
     }
     if let Some(lag) = member.lag.filter(|lag| *lag > LAG_MAX) {
-        subject.warn(format!("member {id} is {lag} log entries behind"), "");
+        subject.warn(format!("API service {id} is {lag} log entries behind"), "");
     }
     if said.skew > SKEW_MAX {
         let skew = quantity::duration(said.skew);
-        let message = format!("the clock of member {id} is {skew} from the majority's");
+        let message = format!("the clock of API service {id} is {skew} from the majority's");
         subject.warn(message, super::clocks::ADVICE);
     }
 }
@@ -177,12 +187,12 @@ pub(super) fn versions(seen: &Observations) -> Vec<Finding> {
     let others = seen.processes.iter().filter(|process| process.kind != "member");
     for ProcessVersion { kind, name, version, error, .. } in others {
         if version.is_empty() {
-            let advice = "check that it runs, and that the members can reach it";
+            let advice = "check that it runs, and that the API services can reach it";
             subject.warn(format!("the version of {kind} {name} is unknown: {error}"), advice);
         } else if !of_members.is_empty() && !of_members.contains(version) {
             let members = listed(&of_members);
             let message =
-                format!("{kind} {name} runs version {version}, and members run {members}");
+                format!("{kind} {name} runs version {version}, and the API services run {members}");
             subject.warn(message, FINISH_UPGRADE);
         }
     }

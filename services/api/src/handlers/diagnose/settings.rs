@@ -64,7 +64,7 @@ pub(super) fn findings(nodes: &[Node], erases_all: bool) -> Vec<Finding> {
             count(&unsealed),
             examples(&unsealed)
         );
-        let advice = "set `secret_keys_file` for members and conductors, run `bessemer secrets rotate`, and change the passwords";
+        let advice = "set `secret_keys_file` for the API services and conductors, run `bessemer secrets rotate`, and change the passwords";
         findings.push(finding(Severity::Warning, "secrets", message, advice));
     }
     let kept = labels(nodes, |node| {

@@ -70,22 +70,25 @@ impl ExaminedSite<'_> {
                     .push(member.member_id);
             }
             let values = listed(
-                by_value.iter().map(|(value, ids)| format!("`{value}` on member {}", listed(ids))),
+                by_value
+                    .iter()
+                    .map(|(value, ids)| format!("`{value}` on API service {}", listed(ids))),
             );
             if let (value, Origin::Command) = site.configuration(&BTreeMap::new()).entry(key) {
                 for (other, ids) in by_value.iter().filter(|(other, _)| **other != value) {
                     let message = format!(
-                        "{key} is `{value}`, which overrides `{other}` in the file of member {}",
+                        "{key} is `{value}`, which overrides `{other}` in the file of API service {}",
                         listed(ids)
                     );
-                    subject.warn(message, "remove the key from the file, and restart the member");
+                    subject
+                        .warn(message, "remove the key from the file, and restart the API service");
                 }
             } else if by_value.len() > 1 {
                 let advice = settings::definition(key).map_or_else(
                     |_| "make their files agree".to_owned(),
                     |_| format!("bessemer cluster settings {key}=VALUE"),
                 );
-                subject.warn(format!("members disagree on {key}: {values}"), advice);
+                subject.warn(format!("the API services disagree on {key}: {values}"), advice);
             }
         }
         let election = site
@@ -112,18 +115,19 @@ impl ExaminedSite<'_> {
         };
         for token in site.tokens.values().filter(is_local) {
             let message = format!(
-                "a token of {} is only in the file of member {}",
+                "a token of {} is only in the file of API service {}",
                 token.grant.name,
                 listed(&token.files)
             );
-            subject.warn(message, "`bessemer token revoke` and `token issue` act on all members");
+            subject
+                .warn(message, "`bessemer token revoke` and `token issue` act on all API services");
         }
         let is_managed = |id| site.hosts.contains_key(&id);
         for member in self.members().filter(|it| {
             it.could_found_cluster && !is_managed(it.member_id) && self.cluster.members.len() > 1
         }) {
             let message = format!(
-                "member {} would found a second cluster if it lost its data",
+                "API service {} would found a second site if it lost its data",
                 member.member_id
             );
             subject
@@ -159,7 +163,7 @@ impl ExaminedSite<'_> {
 
     fn space(&self) -> Vec<Finding> {
         let mut subject = Subject("space", Vec::new());
-        let members = self.members().map(|it| (format!("member {}", it.member_id), it.disk));
+        let members = self.members().map(|it| (format!("API service {}", it.member_id), it.disk));
         let caches =
             self.inventory.caches.iter().map(|(url, it)| (format!("image cache {url}"), it.disk));
         let disks: Vec<_> =
@@ -170,7 +174,7 @@ impl ExaminedSite<'_> {
                 quantity::bytes(disk.free_bytes),
                 quantity::bytes(disk.size_bytes)
             );
-            let advice = "a full disk stops a member; free space, or lower cache_limit_bytes";
+            let advice = "a full disk stops an API service; free space, or lower cache_limit_bytes";
             if disk.free_bytes < FREE_BYTES_MIN {
                 subject.problem(message, advice);
             } else if disk.free_bytes < FREE_BYTES_LOW.max(disk.size_bytes / 10) {
@@ -179,11 +183,12 @@ impl ExaminedSite<'_> {
         }
         if self.members().count() < self.cluster.members.len() || !self.inventory.errors.is_empty()
         {
-            subject.unknown("some members or caches do not report their free space".to_owned());
+            subject
+                .unknown("some API services or caches do not report their free space".to_owned());
         }
         let least = disks.iter().map(|(_, disk)| disk.free_bytes).min().unwrap_or_default();
         subject.or_healthy(|| {
-            format!("at least {} free for each member and cache", quantity::bytes(least))
+            format!("at least {} free for each API service and cache", quantity::bytes(least))
         })
     }
 
@@ -195,9 +200,9 @@ impl ExaminedSite<'_> {
                 subject.warn(format!("host {id} is {state}"), &retire);
             } else if self.cluster.members.iter().all(|it| it.member.id != *id) {
                 subject.warn(
-                    format!("host {id} has no member"),
+                    format!("host {id} has no API service"),
                     format!(
-                        "empty its member's data and repeat `bessemer init` there, then without \
+                        "empty its API service's data and repeat `bessemer init` there, then without \
                          systemd `bessemer serve`; {retire}"
                     ),
                 );

@@ -110,7 +110,7 @@ pub(super) async fn parse(
 ) -> Result<OrderRequest, RequestError> {
     let action = order.action.take().ok_or_else(|| Invalid::new("action", "", "is required"))?;
     if !action.header().command_id.is_empty() {
-        return Err(Invalid::new("action.command_id", "", "belongs in the order itself").into());
+        return Err(Invalid::new("action.command_id", "", "belongs in the NodeOrder itself").into());
     }
     let reset = parse_reset(&order.reset, matches!(action, Message::Rebuild(_)))?;
     let options = deployment::options_of_order(&order);

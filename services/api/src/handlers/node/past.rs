@@ -75,7 +75,7 @@ impl Api {
             .map_or("", Reason::remedy)
             .clone_into(&mut status.failure_remedy);
         status.warnings = vec![format!(
-            "this is the node at the end of operation {}; later orders have changed it",
+            "this is the node at the end of operation {}; later operations have changed it",
             operation.id
         )];
         Ok(Some(message))

@@ -98,7 +98,7 @@ impl Api {
         self.ledger.look(|state| state.check(&caller.clone().command(trial)))?;
         if let Some(holder) = holder.filter(|it| !site.hosts.contains_key(&it.id.0)) {
             let reason = format!(
-                "belongs to member {0}; run `bessemer cluster remove {0}` first",
+                "belongs to API service {0}; run `bessemer cluster remove {0}` first",
                 holder.id
             );
             return Err(Invalid::new("address", &request.address, reason).into());
@@ -175,7 +175,7 @@ impl Api {
         }
         let waits_for = match host.state {
             HostState::Retiring => self.handover(id, &host).await,
-            HostState::Leaving => Some("the removal of its member".to_owned()),
+            HostState::Leaving => Some("the removal of its API service".to_owned()),
             _ => self.conductor_of(id).map(|_| "its conductor's lease to expire".to_owned()),
         };
         let mut message = to_proto(id, &host);
@@ -241,7 +241,7 @@ impl Api {
             return Ok(());
         }
         let message = format!(
-            "without host {id} there is no quorum, because member {} is down or prepared for a \
+            "without host {id} there is no quorum, because API service {} is down or prepared for a \
              reboot; bring that one back, or retire it first",
             down[0]
         );

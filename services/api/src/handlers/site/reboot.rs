@@ -88,7 +88,7 @@ impl Api {
         for member in members.iter().filter(|it| it.up == Some(true)) {
             let status = members::status(&self.transport, &member.address).await.ok();
             if status.and_then(|it| it.disk).is_some_and(|it| it.free_bytes < FREE_BYTES_MIN) {
-                return Err(refuse(format!("the disk of member {} is full", member.id)));
+                return Err(refuse(format!("the disk of API service {} is full", member.id)));
             }
         }
         Ok(())
@@ -158,7 +158,7 @@ fn successor(members: &[v1::Member], id: u64) -> Result<u64, RequestError> {
     let message = match down.first() {
         _ if up.len() >= needed => return Ok(up[0]),
         Some(other) => format!(
-            "without host {id} there is no quorum, because member {other} is down or behind; wait \
+            "without host {id} there is no quorum, because API service {other} is down or behind; wait \
              for that one"
         ),
         None => format!(

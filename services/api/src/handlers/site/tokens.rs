@@ -25,7 +25,7 @@ impl Api {
         let (caller, request) = requester.identify("issue_token", request)?;
         if !self.transport.is_secure() {
             return Err(
-                Invalid::new("token", "", "requires TLS, which this cluster does not use").into()
+                Invalid::new("token", "", "requires TLS, which this site does not use").into()
             );
         }
         let token = request.token.unwrap_or_default();

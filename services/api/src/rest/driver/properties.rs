@@ -75,7 +75,7 @@ pub(super) const LOGICAL_DISK: [Property; 6] = [
         "physical_disks",
         "Root device hints for each of its disks; else all that are free. Optional.",
     ),
-    ("is_root_volume", "True for the root device; false keeps a system off it. Optional."),
+    ("is_root_volume", "True for the root disk; false keeps a system off it. Optional."),
     ("volume_name", "The name by which skip_block_devices can protect it. Optional."),
 ];
 

@@ -44,7 +44,7 @@ fn checked(url: &str, allowed: &[Url]) -> Result<Url, Fault> {
         return Ok(url);
     }
     Err(wrong(
-        "is a URL outside rest_configdrive_urls in the member's configuration; add its directory there, or send the content as base64 or as an object of meta_data, network_data, user_data and vendor_data",
+        "is a URL outside rest_configdrive_urls in the API service's configuration; add its directory there, or send the content as base64 or as an object of meta_data, network_data, user_data and vendor_data",
     ))
 }
 

@@ -205,7 +205,7 @@ impl KickstartServer {
         match timeout(LIMIT, self.cluster.propose(body)).await {
             Ok(taken) => taken.map_err(|rejection| (StatusCode::CONFLICT, rejection.to_string())),
             Err(_) => {
-                let reason = "the cluster does not answer; retry".to_owned();
+                let reason = "the site does not answer; retry".to_owned();
                 Err((StatusCode::SERVICE_UNAVAILABLE, reason))
             }
         }

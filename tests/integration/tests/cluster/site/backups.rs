@@ -40,7 +40,7 @@ async fn compressed_copy_restores_with_the_right_key_only() {
     std::fs::write(site.path("right.json"), site.read(1, "join.json")).unwrap();
     let name = site.read(1, "secret-keys").split(' ').next().unwrap().to_owned();
     site.write(1, "secret-keys", &format!("{name} {}\n", "A".repeat(43)));
-    site.until(1, "doctor", &format!("{name} of member 1 opens none")).await;
+    site.until(1, "doctor", &format!("{name} of API service 1 opens none")).await;
     site.kill(1);
 
     let copy = std::fs::read(site.path("copy")).unwrap();

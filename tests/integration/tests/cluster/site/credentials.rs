@@ -33,7 +33,7 @@ async fn a_stale_join_file_brings_back_neither_tokens_nor_keys() {
 
     site.must(1, "cluster backup late").await;
     site.kill(1);
-    assert_refused(site.init(3, "--restore early --keys h1/etc").await, "member 2 at");
+    assert_refused(site.init(3, "--restore early --keys h1/etc").await, "API service 2 at");
     site.kill(2);
     assert_refused(site.init(3, "--restore late --keys stale.json").await, "authority was rotated");
     site.init(3, "--restore late --keys h1/etc").await.unwrap();
@@ -52,7 +52,7 @@ async fn a_host_catches_up_on_rotations_and_is_refused_once_retired() {
     site.must(1, NODE).await;
     let certificate = site.read(3, "member.pem");
     site.kill(3);
-    site.until(1, "doctor", "member 3 at").await;
+    site.until(1, "doctor", "API service 3 at").await;
     assert_refused(site.run(1, "host rotate-authority").await, "host `3` must take part");
     assert_refused(site.run(1, "host retire 2").await, "no quorum");
     site.must(1, "host renew-certificates").await;

@@ -134,7 +134,8 @@ async fn limited_stream_waits_for_a_durable_consumer_and_repeats_nothing() {
     let config = pull::Config { durable_name: Some("audit".into()), ..Default::default() };
     let consumer = stream.create_consumer(config).await.unwrap();
     fill(&site).await;
-    site.until(1, "doctor", "new events wait in the ledger: the durable consumer `audit`").await;
+    site.until(1, "doctor", "new events wait in the site's history: the durable consumer `audit`")
+        .await;
 
     let mut messages = consumer.messages().await.unwrap();
     let mut revisions = BTreeSet::new();

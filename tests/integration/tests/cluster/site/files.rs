@@ -51,7 +51,7 @@ async fn a_joined_leader_keeps_the_settings_and_a_command_overrides_the_files() 
     assert_eq!(site.json(2, "node show kept").await["spec"]["erase_devices"], true);
 
     site.must(2, "cluster settings erase_devices=false").await;
-    site.until(1, "doctor", "overrides `true` in the file of member 1").await;
+    site.until(1, "doctor", "overrides `true` in the file of API service 1").await;
     site.must(1, "node create --name later --driver ipmi").await;
     assert_ne!(site.json(1, "node show later").await["spec"]["erase_devices"], true);
     assert_refused(
@@ -78,7 +78,7 @@ async fn a_cluster_is_founded_once_and_no_process_takes_another() {
     let other = uuid::Uuid::max().to_string();
     assert_refused(
         site.run(1, &format!("node list --cluster-id {other}")).await,
-        "belongs to cluster",
+        "belongs to site",
     );
     site.until_file(1, "conductor.toml", "cluster_id").await;
     let own =
@@ -86,7 +86,7 @@ async fn a_cluster_is_founded_once_and_no_process_takes_another() {
     site.kill(1);
 
     for (name, error) in
-        [("conductor.toml", "this server belongs to cluster"), ("api.toml", "holds cluster")]
+        [("conductor.toml", "this server belongs to site"), ("api.toml", "holds site")]
     {
         let good = site.read(1, name);
         let path = site.path(&format!("h1/etc/{name}"));

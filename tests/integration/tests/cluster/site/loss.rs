@@ -59,7 +59,7 @@ async fn images_survive_a_silent_host_which_catches_up_when_it_returns() {
 async fn a_site_continues_from_a_survivor_and_from_a_backup() {
     let mut site = Site::of(2).await;
     site.must(1, NODE).await;
-    assert_refused(site.init(2, "--recover").await, "member 1 at");
+    assert_refused(site.init(2, "--recover").await, "API service 1 at");
     site.kill(1);
     assert_refused(site.init(2, "--recover").await, "must be stopped");
     site.kill(2);

@@ -9,7 +9,7 @@ async fn move_keeps_a_write_that_the_first_host_has_missed() {
         site.until_file(host, "api.toml", &site.address(3)).await;
     }
     site.kill(1);
-    site.until(2, "doctor", "member 1 at").await;
+    site.until(2, "doctor", "API service 1 at").await;
     site.must(2, NODE).await;
     site.kill(2);
     site.kill(3);
@@ -56,7 +56,7 @@ async fn reboot_is_prepared_for_one_host_and_ends_when_it_is_back() {
     site.until(2, "host prepare-reboot 2", "until host 1 is back").await;
     assert_refused(site.run(2, "host retire 3").await, "prepared for a reboot");
     site.kill(1);
-    site.until(2, "host prepare-reboot 2", "member 1 is down").await;
+    site.until(2, "host prepare-reboot 2", "API service 1 is down").await;
     site.serve(1).await;
     site.until(2, "host prepare-reboot 2", "is safe to reboot").await;
     site.must(2, "host prepare-reboot 2 --cancel").await;

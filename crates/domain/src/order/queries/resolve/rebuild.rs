@@ -14,7 +14,7 @@ use crate::tenant::queries::{Refusal, View, check_replacement};
 use crate::tenant::rules::Derivation;
 
 /// The warning for a request from which a step that deletes volumes was removed.
-pub(super) const DELETION_LEFT_OUT: &str = "the order does not repeat raid.apply_configuration, \
+pub(super) const DELETION_LEFT_OUT: &str = "the operation does not repeat raid.apply_configuration, \
     which deletes the volumes; name the step or its trait in the request to run it";
 
 /// Whether a request has chosen the step that deletes volumes, or that step's template.
