@@ -11,7 +11,9 @@ pytestmark = pytest.mark.full(shard=13)
 
 def test_day_two(rack: Rack) -> None:
     # Set up one host and three machines.
-    first = rack.found(guide.INIT_RANGE)
+    first = rack.new_host()
+    hosts.check_installation_started_nothing(first)
+    rack.found(guide.INIT_RANGE, first)
     monitoring.start_prometheus(first)
     machines.set_up(rack, 3)
     rack.verify(events.the_stream_has_every_event, boot.every_host_leases_addresses)

@@ -29,6 +29,17 @@ def node_counts(rack: Rack) -> dict[Host, int]:
     return {host: counts[f"host-{host.id}"] for host in rack.hosts}
 
 
+def check_installation_started_nothing(host: Host) -> None:
+    # The package's preset affects nats-server only if it is unpacked before nats-server is configured.
+    calls = re.findall(r"(?m)^Install:.*", host.path("/var/log/apt/history.log").read_text())
+    check(any(" bessemer:" in it and " nats-server:" in it for it in calls), f"no apt call installed both: {calls}")
+    for unit in "nats-server", *(f"bessemer-{service}" for service in SERVICES):
+        show = f"systemctl show --value {unit} --property"
+        enablement = host.shell(f"{show} UnitFileState").strip()
+        check(enablement in ("disabled", "static"), f"after the installation, {unit} is `{enablement}`")
+        check_equal(host.shell(f"{show} ActiveState").strip(), "inactive", f"{unit} after the installation")
+
+
 def all_members_vote(rack: Rack) -> None:
     def sees_all(host: Host) -> None:
         status = host.query("cluster status")
