@@ -1,4 +1,4 @@
-"""Types a guide's commands at a pseudo-terminal, and compares their output with the guide's samples.
+"""Types the commands of guides at a pseudo-terminal, and compares their output with the guides' samples.
 
 A step is an indented block of commands. Its sample is the `text` block that follows it, if any. A sample is an excerpt:
 it may start and end anywhere, and a line `…` stands for omitted lines. The other lines must be whole and consecutive.
@@ -13,7 +13,7 @@ import struct
 import subprocess
 import termios
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -21,6 +21,7 @@ from tests.testbed.checks import Failure, check
 
 # Covers two boots on an emulated processor that is shared with other work.
 STEP_SECONDS = 1500
+BLOCK = re.compile(r"^```text\n(?P<sample>(?s:.*?))^```$|^<!--(?P<comment>(?s:.*?))-->|(?<=\n\n)(?:    .*\n)+", re.M)
 QUESTION = re.compile(r"(\[y/N\]|\(yes/no/\[fingerprint\]\)\?) \Z")
 # What may differ between two runs.
 VARIABLE = {
@@ -35,20 +36,28 @@ VARIABLE = {
 
 @dataclass
 class Step:
-    line: int
+    # As PAGE:LINE.
+    place: str
     commands: str
+    # The HTML comments since the previous step, without their delimiters.
+    comments: list[str]
     sample: str = ""
 
 
 def parse(guide: Path) -> list[Step]:
     text = guide.read_text()
     steps: list[Step] = []
-    for block in re.finditer(r"^```text\n(?P<sample>(?s:.*?))^```$|(?<=\n\n)(?:    .*\n)+", text, re.M):
+    comments: list[str] = []
+    for block in BLOCK.finditer(text):
         line = text.count("\n", 0, block.start()) + 1
-        if block["sample"] is None:
-            steps.append(Step(line, re.sub(r"(?m)^    ", "", block[0])))
+        place = f"{guide.name}:{line}"
+        if block["comment"] is not None:
+            comments.append(block["comment"].strip())
+        elif block["sample"] is None:
+            steps.append(Step(place, re.sub(r"(?m)^    ", "", block[0]), comments))
+            comments = []
         else:
-            check(steps and not steps[-1].sample, f"{guide.name}:{line}: the sample follows no command")
+            check(steps and not steps[-1].sample, f"{place}: the sample follows no command")
             steps[-1].sample = block["sample"]
     return steps
 
@@ -94,38 +103,48 @@ def screen(received: bytes) -> str:
 
 
 class Reader:
-    def __init__(self, guide: Path, substitutions: Mapping[str, str], env: Mapping[str, str], transcript: Path) -> None:
+    """Follows each guide in its order, and may change between guides after any step."""
+
+    def __init__(
+        self, guides: Sequence[Path], substitutions: Mapping[str, str], env: Mapping[str, str], transcript: Path
+    ) -> None:
         """`substitutions` maps regular expressions, each of which must match a command, to their replacements."""
-        self._name, self._steps, self._env, self._transcript = guide.name, parse(guide), env, transcript
+        self._guides, self._env, self._transcript = list(map(parse, guides)), env, transcript
         self._differences: list[str] = []
+        steps = self._remaining()
         for pattern, replacement in substitutions.items():
-            check(any(re.search(pattern, it.commands) for it in self._steps), f"no command matches `{pattern}`")
-            for step in self._steps:
+            check(any(re.search(pattern, it.commands) for it in steps), f"no command matches `{pattern}`")
+            for step in steps:
                 step.commands = re.sub(pattern, replacement, step.commands)
 
     def upcoming(self, expected: str) -> str:
-        """Returns the commands of the next step, which must contain `expected`."""
-        check(self._steps and expected in self._steps[0].commands, f"the next step of {self._name} lacks `{expected}`")
-        return self._steps[0].commands
+        """Returns the commands of the next step, which must contain `expected` in exactly one guide."""
+        return self._guide_at(expected)[0].commands
 
     def follow(self, expected: str, *, questions: int = 0, before_answer: Callable[[], None] = lambda: None) -> str:
         """Runs the next step, and agrees to its questions, which its sample must show. Returns its output."""
-        commands = self.upcoming(expected)
-        step = self._steps.pop(0)
-        output = self.type(commands, questions=questions, before_answer=before_answer)
+        step = self._guide_at(expected).pop(0)
+        output = self.type(step.commands, questions=questions, before_answer=before_answer)
         if line := first_mismatch(step.sample, output):
-            self._differences.append(f"{self._name}:{step.line}: the output lacks this line of the sample: {line}")
+            self._differences.append(f"{step.place}: the output lacks this line of the sample: {line}")
         if len(re.findall(r"(\] y|\? yes)$", step.sample, re.M)) != questions:
-            self._differences.append(f"{self._name}:{step.line}: the sample must show {questions} answered questions")
+            self._differences.append(f"{step.place}: the sample must show {questions} answered questions")
         return output
 
     def finish(self) -> None:
         """Differences are reported only here, so that one run yields all new samples."""
-        self._differences += [f"{self._name}:{step.line}: the test did not run this step" for step in self._steps]
+        self._differences += [f"{step.place}: the test did not run this step" for step in self._remaining()]
         check(not self._differences, "\n".join(self._differences))
 
-    def type(self, commands: str, *, questions: int = 0, before_answer: Callable[[], None] = lambda: None) -> str:
-        """Runs commands that must succeed and ask this many questions. Returns what the terminal shows."""
+    def type(
+        self,
+        commands: str,
+        *,
+        questions: int | None = 0,
+        before_answer: Callable[[], None] = lambda: None,
+        fails: bool = False,
+    ) -> str:
+        """Runs commands that must ask this many questions, or any number. Returns what the terminal shows."""
         self._record(f"$ {commands.strip()}\n")
         start, received, asked = time.monotonic(), b"", 0
         terminal, device = pty.openpty()
@@ -143,7 +162,8 @@ class Reader:
                 received += data
                 if question := QUESTION.search(screen(received[-1000:])):
                     asked += 1
-                    check(asked <= questions, f"`{commands.strip()}` asked an unexpected question")
+                    is_expected = questions is None or asked <= questions
+                    check(is_expected, f"`{commands.strip()}` asked an unexpected question")
                     before_answer()
                     os.write(terminal, b"y\n" if question[1] == "[y/N]" else b"yes\n")
             else:
@@ -154,9 +174,17 @@ class Reader:
             os.close(terminal)
             output = screen(received)
             self._record(f"{output.rstrip()}\n({time.monotonic() - start:.0f} s)\n\n")
-        check(status == 0, f"`{commands.strip()}` exited with {status}")
-        check(asked == questions, f"`{commands.strip()}` asked {asked} questions, not {questions}")
+        check((status != 0) == fails, f"`{commands.strip()}` exited with {status}")
+        check(questions in (None, asked), f"`{commands.strip()}` asked {asked} questions, not {questions}")
         return output
+
+    def _remaining(self) -> list[Step]:
+        return [step for steps in self._guides for step in steps]
+
+    def _guide_at(self, expected: str) -> list[Step]:
+        found = [steps for steps in self._guides if steps and expected in steps[0].commands]
+        check(len(found) == 1, f"the next step of {len(found)} guides has `{expected}`")
+        return found[0]
 
     def _record(self, text: str) -> None:
         print(text, end="")

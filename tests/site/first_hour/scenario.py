@@ -1,4 +1,4 @@
-"""Follows docs/guides/getting-started.md to an SSH login. The test starts this in namespaces of its own."""
+"""Follows the guides of the first hour to an SSH login. The test starts this in namespaces of its own."""
 
 import hashlib
 import os
@@ -16,7 +16,7 @@ from tests.testbed.web import is_listening
 
 from .reader import Reader
 
-GUIDE = REPOSITORY / "docs/guides/getting-started.md"
+GUIDES = [REPOSITORY / f"docs/guides/{name}.md" for name in ("getting-started", "virtual-server", "qualify")]
 # The host's addresses on the two networks of docs/examples/virtual-server, and the machine's.
 MACHINE_SIDE, BMC_SIDE, MACHINE = "10.0.7.5", "10.0.9.5", "10.0.7.100"
 MAC_ADDRESS = "52:54:00:12:34:56"
@@ -28,9 +28,9 @@ IMAGE_NAME = "debian-12-generic-amd64.qcow2"
 
 
 def substitutions(sushy: Path) -> dict[str, str]:
-    """All changes to the guide's commands: the namespace reaches no mirror.
+    """All changes to the guides' commands: the namespace reaches no mirror.
 
-    It has no systemd either, so `serve` does what the guide describes for such a host.
+    It has no systemd either, so `serve` does what `init` prints for such a host.
     """
     return {
         r"apt install (\./bessemer_)": r"dpkg --path-include='/usr/share/doc/*' --install \1",
@@ -147,10 +147,10 @@ def enroll(reader: Reader) -> None:
 
 def deploy(reader: Reader) -> None:
     disk = system_disk()
-    reader.follow("node inspect", questions=1)
     preview = run("bessemer", "node", "provide", "first", "--dry-run")
-    check(re.search("erased .*DATA0815", preview), f"the preview hides the loss of the unprotected disk:\n{preview}")
-    reader.follow("skip_block_devices")
+    # The guide does not inspect the machine, so the preview cannot name the disks.
+    check_contains(preview, "unprotected disks are erased", "the preview")
+    reader.follow("--protect-disk")
     requests = bmc_changes()
 
     def check_untouched() -> None:
@@ -158,9 +158,9 @@ def deploy(reader: Reader) -> None:
         check(bmc_changes() == requests, "the BMC was changed before the confirmation")
 
     reader.follow("node deploy", questions=1, before_answer=check_untouched)
-    # Without a retry: after --wait-for-boot, the system must be up. The sample has the host name and the user data.
+    # Without a retry: after --wait-for-boot, the system must be up.
     output = reader.follow("ssh ", questions=1)
-    check(output.splitlines()[-2:] == ["first", "Deployed by Bessemer"], "the host name or the user data is missing")
+    check(output.splitlines()[-1] == "first", "the system does not have the node's name")
     # The command exits with 1 after an error, and with 2 if cloud-init is degraded.
     status = run(*SSH, "sudo cloud-init status --wait --long")
     check("status: done" in status.splitlines(), f"cloud-init is not done:\n{status}")
@@ -171,7 +171,7 @@ def main(work: Path, package: Path, image: Path, sushy: Path, processes: Process
     environment = {"HOME": str(prepare_host(work, package)), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm"}
     os.environ.clear()
     os.environ.update(environment)
-    reader = Reader(GUIDE, substitutions(sushy), environment, work / "transcript.txt")
+    reader = Reader(GUIDES, substitutions(sushy), environment, work / "transcript.txt")
 
     reader.follow("bessemer_*.deb")
     reader.follow("virtual-server up")

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/guides/getting-started.md at a terminal, and compares their output with its samples.
+"""Runs the guides getting-started, virtual-server and qualify at a terminal, and compares the output with theirs.
 
 New samples come from transcript.txt in the test's temporary directory, which --basetemp places.
 """
