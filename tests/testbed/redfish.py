@@ -7,6 +7,7 @@ or with several systems at one address, calls `Service.respond`.
 import base64
 import json
 import secrets
+import ssl
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
@@ -257,9 +258,20 @@ class Service(Generic[AnySystem]):
 
 
 class Bmc(Service[AnySystem]):
-    """Serves one system on loopback until `owner` closes. The options are those of `Service`."""
+    """Serves one system on loopback until `owner` closes. The other options are those of `Service`.
 
-    def __init__(self, owner: ExitStack, system: AnySystem, *, host: str = LOOPBACK, **options: Any) -> None:
+    With `tls`, it serves HTTPS on port 443, so it needs a `host` of its own.
+    """
+
+    def __init__(
+        self,
+        owner: ExitStack,
+        system: AnySystem,
+        *,
+        host: str = LOOPBACK,
+        tls: ssl.SSLContext | None = None,
+        **options: Any,
+    ) -> None:
         super().__init__({"1": system}, **options)
         respond = self.respond
 
@@ -269,7 +281,7 @@ class Bmc(Service[AnySystem]):
 
             def handle(self) -> None:
                 # Tests kill clients.
-                with suppress(ConnectionError):
+                with suppress(ConnectionError, ssl.SSLError):
                     super().handle()
 
             def do_GET(self) -> None:
@@ -281,10 +293,12 @@ class Bmc(Service[AnySystem]):
             def log_message(self, *_: object) -> None:
                 pass
 
-        server = owner.enter_context(ThreadingHTTPServer((host, 0), Handler))
+        server = owner.enter_context(ThreadingHTTPServer((host, 443 if tls else 0), Handler))
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
         threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
         owner.callback(server.shutdown)
-        self.url = f"http://{host}:{server.server_port}"
+        self.url = f"{'https' if tls else 'http'}://{host}:{server.server_port}"
 
     @property
     def system(self) -> AnySystem:
