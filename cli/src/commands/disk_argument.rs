@@ -2,7 +2,10 @@
 
 use std::str::FromStr;
 
+use bessemer_domain::disk::DiskHints;
+
 use crate::arguments::ArgumentError;
+use crate::failure::Failure;
 
 /// A serial number, a device path, or one root device hint as `KEY=VALUE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,8 +20,6 @@ impl FromStr for Disk {
     fn from_str(text: &str) -> Result<Self, ArgumentError> {
         let (key, value) = match text.trim() {
             path if path.starts_with("/dev/disk/by-path/") => ("by_path", path),
-            // No hint matches the other links below that directory.
-            path if path.starts_with("/dev/disk/") => return Err(ArgumentError::NoDisk),
             path if path.starts_with("/dev/") => ("name", path),
             json if json.starts_with(['{', '[']) => return Err(ArgumentError::NoDisk),
             other => other.split_once('=').unwrap_or(("serial", other)),
@@ -36,6 +37,32 @@ impl Disk {
     pub(crate) fn hint(&self) -> (String, String) {
         (self.key.clone(), self.value.clone())
     }
+}
+
+/// The hints of a repeated `--root-device`, which must all match one disk.
+pub(crate) fn root_hints<T: FromIterator<(String, String)>>(given: &[Disk]) -> Result<T, Failure> {
+    for (at, disk) in given.iter().enumerate() {
+        if let Some(other) = given[..at].iter().find(|it| it.key == disk.key && *it != disk) {
+            let Disk { key, value } = disk;
+            let first = &other.value;
+            return Err(Failure::refused(format!(
+                "--root-device has `{key}` twice: `{first}` and `{value}`"
+            ))
+            .hint(format!(
+                "a hint has one condition. To allow either value, give '{key}=<or> A <or> B'"
+            )));
+        }
+    }
+    Ok(given.iter().map(Disk::hint).collect())
+}
+
+/// A disk to protect. The site stores an invalid entry, but then refuses all work on the disks.
+pub(crate) fn protected(text: &str) -> Result<Disk, ArgumentError> {
+    let disk: Disk = text.parse()?;
+    if disk.key != "volume_name" {
+        DiskHints::parse("hint", [(&disk.key, &disk.value)]).map_err(ArgumentError::Value)?;
+    }
+    Ok(disk)
 }
 
 /// The serial number of a disk, for an option that consents to the loss of its data.
@@ -56,6 +83,7 @@ mod tests {
             (" 0815 ", "serial", "0815"),
             ("serial=SPARE4711", "serial", "SPARE4711"),
             ("/dev/sda", "name", "/dev/sda"),
+            ("/dev/disk/by-id/ata-A", "name", "/dev/disk/by-id/ata-A"),
             (path, "by_path", path),
             ("size=>= 100", "size", ">= 100"),
         ] {
@@ -65,10 +93,26 @@ mod tests {
 
     #[test]
     fn error_shows_an_example() {
-        for text in ["", "serial=", "=a", ">= 100", r#"{"serial": "A"}"#, "/dev/disk/by-id/ata-A"] {
+        for text in ["", "serial=", "=a", ">= 100", r#"{"serial": "A"}"#] {
             let error = text.parse::<Disk>().unwrap_err().to_string();
             assert!(error.contains("serial=S4XANX0T1"), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn no_condition_on_the_root_disk_is_dropped() {
+        let hints = |texts: [&str; 2]| root_hints::<Vec<_>>(&texts.map(|it| it.parse().unwrap()));
+        assert_eq!(hints(["A", "size=8"]).unwrap().len(), 2);
+        hints(["A", "serial=A"]).unwrap();
+        for texts in [["A", "B"], ["size=>= 100", "size=< 400"]] {
+            assert!(format!("{:?}", hints(texts).unwrap_err()).contains("twice"));
+        }
+    }
+
+    #[test]
+    fn protection_needs_a_valid_hint() {
+        protected("volume_name=data").unwrap();
+        assert!(protected("seriall=A").unwrap_err().to_string().contains("serial, wwn"));
     }
 
     #[test]

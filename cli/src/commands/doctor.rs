@@ -44,7 +44,8 @@ fn lines(finding: &Finding) -> String {
         "unknown" => style("unknown").dim(),
         _ => style("problem").red(),
     };
-    let mut lines = format!("{severity}  {:<10}  {}\n", finding.about, escaped(&finding.message));
+    let about = if finding.about == "members" { "API" } else { &finding.about };
+    let mut lines = format!("{severity}  {about:<10}  {}\n", escaped(&finding.message));
     if !finding.advice.is_empty() {
         lines.push_str(&format!("{:21}{}\n", "", escaped(&finding.advice)));
     }

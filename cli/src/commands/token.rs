@@ -47,7 +47,7 @@ pub(crate) enum TokenCommand {
     /// Issue a token that all hosts accept; it is shown only once. With --offline, print its line
     /// for `token_file` instead.
     Issue(Issue),
-    /// List tokens, including those in the hosts' token files.
+    /// List the site's tokens, and those that an API service accepts from its `token_file`.
     List {
         /// List the tokens with which a host can join, by the name of their issuer.
         #[arg(long)]
@@ -152,7 +152,7 @@ impl Issue {
         }
         print(&format!("{}\n", new.token))?;
         let note = if is_recorded {
-            "No token_file needs its line"
+            "The site has recorded it, so it is valid now. This is its hash, which you need not add to a token_file"
         } else {
             "It is valid only after you add this line to the token_file of every API service"
         };

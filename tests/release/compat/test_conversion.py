@@ -79,5 +79,5 @@ def test_commands_without_events_are_saved_and_reported(cluster, frozen):
 
 def findings(cluster):
     found = cluster.run("bessemer", "doctor", env=cluster.client_env).stdout
-    assert "members" in found
+    assert "  API  " in found
     return found

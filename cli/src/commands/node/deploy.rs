@@ -11,7 +11,7 @@ use bessemer_proto::v1::{
 use super::fan_out::{NodeRequest, Verb};
 use super::order::{Order, OrderOptions};
 use crate::arguments::DigestWait;
-use crate::commands::disk_argument::Disk;
+use crate::commands::disk_argument::{Disk, root_hints};
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::partition_arguments::PartitionArguments;
 use crate::commands::step_argument::RequestedSteps;
@@ -155,8 +155,8 @@ pub(crate) struct DeploymentArguments {
     /// allocation.
     #[arg(long = "instance-trait", value_name = "TRAIT")]
     traits: Vec<String>,
-    /// The root disk: a serial number, a path such as /dev/sda, or a hint such as 'size=>= 100'.
-    /// Repeat it for several hints, which must all match
+    /// The root disk, by serial number, path or hint. Examples: S4XANX0T1, /dev/sda,
+    /// 'size=>= 100'. Repeat it for different hints, which must all match
     #[arg(long, value_name = "DISK")]
     root_device: Vec<Disk>,
     /// End the deployment only when the system has reported in, and show its address. Implies
@@ -234,7 +234,6 @@ impl DeploymentArguments {
     }
 
     pub(crate) fn spec(&self, image: Option<&str>) -> Result<DeploymentSpec, Failure> {
-        let hints = self.root_device.iter().map(Disk::hint);
         let image = match image {
             Some(image) => Some(ImageSpec {
                 image_type: self.partitions.image_type.clone(),
@@ -252,7 +251,7 @@ impl DeploymentArguments {
             deploy_interface: self.deploy_interface.clone(),
             image_download_source: self.image_download_source.clone(),
             config_drive: self.config_drive.read()?,
-            root_device: hints.collect(),
+            root_device: root_hints(&self.root_device)?,
             partitions: self.partitions.layout(),
             deploy_steps: self.deploy_steps.clone().unwrap_or_default().0,
             boot_iso: self.boot_iso.clone(),

@@ -21,7 +21,7 @@ use super::selection::SelectedNodes;
 use super::spec::{SpecArguments, unset_path};
 use super::wait::print_warnings;
 use crate::arguments::Mutation;
-use crate::commands::disk_argument::Disk;
+use crate::commands::disk_argument::{Disk, protected};
 use crate::confirm;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -88,7 +88,7 @@ pub(crate) struct Set {
     unset: Vec<String>,
     /// Keep a disk from being erased or written: its serial number, or a hint such as
     /// `wwn=0x5000c500a1b2c3d4`; repeatable. Adds to `properties.skip_block_devices`
-    #[arg(long, value_name = "DISK", conflicts_with = "keep_system")]
+    #[arg(long, value_name = "DISK", value_parser = protected, conflicts_with = "keep_system")]
     protect_disk: Vec<Disk>,
     /// With --lessee or --owner: give the new project all that the old one had, the running system
     /// and its data included. Changes all nodes or none

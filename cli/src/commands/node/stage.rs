@@ -6,7 +6,7 @@ use bessemer_proto::v1::{ImageSpec, StageImageRequest};
 
 use super::fan_out::NodeRequest;
 use super::order::Order;
-use crate::commands::disk_argument::Disk;
+use crate::commands::disk_argument::{Disk, root_hints};
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::partition_arguments::PartitionArguments;
 use crate::failure::Failure;
@@ -37,7 +37,7 @@ impl Stage {
         self.order.supply(session, &self.image, &mut image).await?;
         let template = StageImageRequest {
             image: Some(image),
-            root_device: self.root_device.iter().map(Disk::hint).collect(),
+            root_device: root_hints(&self.root_device)?,
             partitions: self.partitions.layout(),
             ..StageImageRequest::default()
         };

@@ -157,8 +157,9 @@ fn next_commands(node: &Node) -> String {
              `bessemer node undeploy {name}` erases the machine; `bessemer node history {name}` shows what happened"
         ),
         "clean failed" => format!(
-            "fix the cause, then `bessemer node manage {name}` and `bessemer node provide {name}`; \
-             `bessemer node history {name}` shows what happened"
+            "fix the cause, then run `bessemer node manage {name}`, and repeat the cleaning: \
+             `bessemer node provide {name}` erases the disks, and `bessemer node clean` runs only the \
+             steps that you name; `bessemer node history {name}` shows what happened"
         ),
         "service failed" => format!(
             "fix the cause, then `bessemer node service {name}` runs further steps and \

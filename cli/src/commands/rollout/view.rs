@@ -160,10 +160,8 @@ fn plan_fields(plan: &Rollout) -> Vec<(&'static str, String)> {
     let fail = if status.failed_max == 1 { "machine fails" } else { "machines fail" };
     let done = match (health, runbooks.is_empty()) {
         (health, true) => health.unwrap_or_else(|| "`active`".to_owned()),
-        (None, false) => {
-            "its versions are read back; if deployed, its system has booted".to_owned()
-        }
-        (Some(health), false) => format!("its versions are read back; if deployed, {health}"),
+        (None, false) => "its steps have succeeded; if deployed, its system has booted".to_owned(),
+        (Some(health), false) => format!("its steps have succeeded; if deployed, {health}"),
     };
     let mut fields = vec![
         ("Plan", what(plan)),

@@ -25,7 +25,7 @@ const BLOCK_LIMIT: Duration = Duration::from_secs(180);
 /// The pages in `docs/` whose command blocks are run, in this order, against one cluster.
 ///
 /// The blocks share state, so the order matters:
-/// - `troubleshooting` runs `doctor`, which fails once a node has failed, so it comes early;
+/// - `troubleshooting` runs `doctor`, which warns once a node has failed, so it comes early;
 /// - `cli` creates `rack1-n[01-40]`, which the later pages use;
 /// - `deploying` deploys `rack1-n01`, `rescue-and-service` needs it active, and `steps-and-templates` undeploys it;
 /// - `inspection` makes `rack1-n09` manageable for `raid-and-firmware`.

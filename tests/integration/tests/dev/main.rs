@@ -261,7 +261,7 @@ async fn doctor_reports_problems() {
     let output = dev.bessemer("doctor").await;
     let said_to_people = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{output:?}");
-    assert!(said_to_people.contains("ok       members     all 3 answer"), "{said_to_people}");
+    assert!(said_to_people.contains("ok       API         all 3 answer"), "{said_to_people}");
     // `dev` runs one conductor, which is worth a warning once there is a node.
     dev.json("node create --name m1 --driver fake --port 52:54:00:00:00:01").await;
     let findings = dev.json("doctor").await;

@@ -74,7 +74,7 @@ impl Scan<'_> {
             return match failures.len() {
                 0 => Ok(()),
                 count => Err(Failure::failed(format!(
-                    "{count} machines were not found; nothing was changed"
+                    "the scan did not find {count} of the machines; nothing was changed"
                 ))),
             };
         }
