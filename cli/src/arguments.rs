@@ -27,6 +27,11 @@ pub(crate) enum ArgumentError {
          one hint such as serial=S4XANX0T1 or 'size=>= 100'"
     )]
     NoDisk,
+    #[error(
+        "describes a kind of disk, and would protect nothing if it matched none; give the disk's \
+         serial number, which `bessemer node show` lists after an inspection"
+    )]
+    NotOneDisk,
     #[error("must be the disk's serial number, such as S4XANX0T1, which the level `boot` lists")]
     NoSerial,
     #[error("is not a list of {what}: {error}")]
@@ -170,6 +175,11 @@ pub(crate) fn duration(text: &str) -> Result<Duration, ArgumentError> {
     }
     let exact = humantime::parse_duration(text).map_err(|_| ArgumentError::NoDuration)?;
     Ok(Duration::from_secs(exact.as_secs().saturating_add((exact.subsec_nanos() > 0).into())))
+}
+
+/// A [`duration`], for a field that holds seconds.
+pub(crate) fn seconds(text: &str) -> Result<u32, ArgumentError> {
+    duration(text)?.as_secs().try_into().map_err(|_| ArgumentError::NoDuration)
 }
 
 /// Options of every mutating request.

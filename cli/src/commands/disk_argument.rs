@@ -56,13 +56,16 @@ pub(crate) fn root_hints<T: FromIterator<(String, String)>>(given: &[Disk]) -> R
     Ok(given.iter().map(Disk::hint).collect())
 }
 
-/// A disk to protect. The site stores an invalid entry, but then refuses all work on the disks.
+/// A disk to protect. A hint for a kind of disk is refused: if it matched none, it would be ignored,
+/// whereas an entry that names one disk stops the operation.
 pub(crate) fn protected(text: &str) -> Result<Disk, ArgumentError> {
     let disk: Disk = text.parse()?;
-    if disk.key != "volume_name" {
-        DiskHints::parse("hint", [(&disk.key, &disk.value)]).map_err(ArgumentError::Value)?;
+    let hints = DiskHints::parse("hint", [(&disk.key, &disk.value)]);
+    if disk.key == "volume_name" || hints.map_err(ArgumentError::Value)?.name_one_disk() {
+        Ok(disk)
+    } else {
+        Err(ArgumentError::NotOneDisk)
     }
-    Ok(disk)
 }
 
 /// The serial number of a disk, for an option that consents to the loss of its data.
@@ -110,7 +113,10 @@ mod tests {
     }
 
     #[test]
-    fn protection_needs_a_valid_hint() {
+    fn protection_needs_a_valid_hint_for_one_disk() {
+        for kind in ["vendor=Samsung", "size=4", "model=870", "serial=<in> A"] {
+            assert!(protected(kind).unwrap_err().to_string().contains("serial number"), "{kind}");
+        }
         protected("volume_name=data").unwrap();
         assert!(protected("seriall=A").unwrap_err().to_string().contains("serial, wwn"));
     }

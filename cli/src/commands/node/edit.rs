@@ -120,7 +120,11 @@ impl Set {
             if !self.protect_disk.is_empty() {
                 let get = message!(GetNodeRequest { node: request.node.clone() });
                 let node = session.client.get_node(get).await?;
-                protect::add(&mut request, &node, &self.protect_disk);
+                let is_new = protect::add(&mut request, &node, &self.protect_disk);
+                // A retry would have another version, and so reuse its command id for another request.
+                if !is_new && update.update_mask.iter().all(|it| it.paths == [protect::PATH]) {
+                    return Ok(node);
+                }
             }
             Ok(session.client.update_node(request).await?)
         };

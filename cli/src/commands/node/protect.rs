@@ -13,10 +13,11 @@ const KEY: &str = "skip_block_devices";
 /// The path of the protected disks in a field mask.
 pub(super) const PATH: &str = "spec.properties.skip_block_devices";
 
-/// Makes the request protect the disks in addition to those that `node` protects.
-pub(super) fn add(request: &mut UpdateNodeRequest, node: &Node, disks: &[Disk]) {
+/// Makes the request protect the disks in addition to those that `node` protects. Returns
+/// whether any of them is new.
+pub(super) fn add(request: &mut UpdateNodeRequest, node: &Node, disks: &[Disk]) -> bool {
     if disks.is_empty() {
-        return;
+        return false;
     }
     let stored = node.spec.as_ref().and_then(|spec| spec.properties.as_ref()?.fields.get(KEY));
     let mut values = match stored.and_then(|it| it.kind.clone()) {
@@ -25,12 +26,14 @@ pub(super) fn add(request: &mut UpdateNodeRequest, node: &Node, disks: &[Disk]) 
         // A malformed value may be meant to protect a disk, so it stays, and the server names it.
         kind => vec![Value { kind }],
     };
+    let stored_count = values.len();
     for (key, value) in disks.iter().map(Disk::hint) {
         let entry = to_proto(&json!({key: value}));
         if !values.contains(&entry) {
             values.push(entry);
         }
     }
+    let is_new = values.len() > stored_count;
     let properties = request.spec.get_or_insert_default().properties.get_or_insert_default();
     let list = Value { kind: Some(Kind::ListValue(ListValue { values })) };
     properties.fields.insert(KEY.to_owned(), list);
@@ -38,6 +41,7 @@ pub(super) fn add(request: &mut UpdateNodeRequest, node: &Node, disks: &[Disk]) 
     if request.version == 0 {
         request.version = node.version;
     }
+    is_new
 }
 
 #[cfg(test)]
@@ -57,7 +61,8 @@ mod tests {
         let stored = json!([{"size": 8}, {"serial": "A"}]);
         let node = Node { spec: spec(stored), version: 7, ..Node::default() };
         let mut request = UpdateNodeRequest::default();
-        add(&mut request, &node, &disks);
+        assert!(!add(&mut request.clone(), &node, &disks[..1]));
+        assert!(add(&mut request, &node, &disks));
         let all = json!([{"size": 8}, {"serial": "A"}, {"serial": "0815"}, {"wwn": "0x5"}]);
         assert_eq!((request.spec, request.version), (spec(all), 7));
     }
