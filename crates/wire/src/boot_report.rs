@@ -1,6 +1,6 @@
 //! Tells from a deployment's config drive that its system will not report its boot.
 
-use bessemer_domain::deployment::{ConfigDrive, DeploymentSpec};
+use bessemer_domain::deployment::DeploymentSpec;
 use bessemer_domain::plan::Step;
 use bessemer_proto::v1;
 use serde_json::Value;
@@ -17,8 +17,18 @@ pub fn lacks_cloud_init(image: Option<&v1::ImageBoot>) -> bool {
 /// The warning for a config drive that the image has no program for. Its own scripts may read it.
 #[must_use]
 pub fn unread_drive(spec: &DeploymentSpec, image: Option<&v1::ImageBoot>) -> Option<&'static str> {
-    let has_content = spec.config_drive.as_ref().is_some_and(ConfigDrive::may_give_login);
-    (has_content && lacks_cloud_init(image)).then_some(
+    spec.config_drive.as_ref().filter(|it| it.may_give_login()).and_then(|_| of_image(image))
+}
+
+fn of_image(image: Option<&v1::ImageBoot>) -> Option<&'static str> {
+    if image.is_some_and(|it| it.iso && it.cloud_init != Some(true)) {
+        return Some(
+            "the image is an ISO, so the machine will start its installer or live system, which may \
+             ignore the SSH keys and the user data; for an installed system, use the distribution's \
+             cloud image, such as a .qcow2 file",
+        );
+    }
+    lacks_cloud_init(image).then_some(
         "the image has no cloud-init, so the SSH keys and the user data have no effect unless it \
          has its own program for the config drive; use an image with cloud-init",
     )
@@ -78,6 +88,16 @@ mod tests {
     use std::io::Read;
 
     use super::*;
+
+    #[test]
+    fn warning_names_an_iso_or_the_lack_of_cloud_init() {
+        let warning = |iso, cloud_init| {
+            of_image(Some(&v1::ImageBoot { iso, cloud_init, ..v1::ImageBoot::default() }))
+        };
+        assert!(warning(true, None).unwrap().contains("is an ISO"));
+        assert!(warning(false, Some(false)).unwrap().contains("has no cloud-init"));
+        assert_eq!([warning(false, None), warning(true, Some(true))], [None, None]);
+    }
 
     #[test]
     fn any_mention_of_the_vendor_data_prevents_a_kexec() {

@@ -29,6 +29,7 @@ pub(crate) fn to_proto(boot: &Boot) -> v1::ImageBoot {
         architectures: boot.architectures.clone(),
         summary: boot.summary.clone(),
         cloud_init: boot.cloud_init,
+        iso: boot.iso,
     }
 }
 

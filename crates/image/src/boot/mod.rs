@@ -62,6 +62,9 @@ pub struct Boot {
     /// The result of [`has_cloud_init`]. [`examine`] reads no file system, and leaves it unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cloud_init: Option<bool>,
+    /// Whether it is an ISO that can also boot from a disk.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub iso: bool,
 }
 
 /// A partition, and whether its type is that of an EFI system partition.
@@ -99,7 +102,7 @@ pub fn examine(image: &(impl ReadAt + ?Sized)) -> io::Result<Boot> {
             }
             None => "data of no known format".to_owned(),
         };
-        return Ok(Boot { bios, uefi: is_efi_iso, summary, ..Boot::default() });
+        return Ok(Boot { bios, uefi: is_efi_iso, iso: is_efi_iso, summary, ..Boot::default() });
     };
     let partition_table = layout.table.to_owned();
     let end_bytes = layout.partitions.iter().map(|it| it.extent.end_bytes()).max();
@@ -132,6 +135,7 @@ pub fn examine(image: &(impl ReadAt + ?Sized)) -> io::Result<Boot> {
         architectures,
         summary,
         cloud_init: None,
+        iso: is_iso,
     })
 }
 

@@ -86,7 +86,8 @@ fn iso_boots_only_with_an_efi_entry() {
         ))
     };
     assert!(!iso("").uefi && !iso("-b esp -no-emul-boot").uefi);
-    assert!(iso("-e esp -no-emul-boot").uefi);
+    let efi = iso("-e esp -no-emul-boot");
+    assert!(efi.uefi && efi.iso);
     assert!(iso("-b esp -no-emul-boot -eltorito-alt-boot -e esp -no-emul-boot").uefi);
 }
 

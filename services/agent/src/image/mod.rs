@@ -125,6 +125,7 @@ fn boot_to_proto(boot: bessemer_image::boot::Boot) -> bessemer_proto::v1::ImageB
         architectures: boot.architectures,
         summary: boot.summary,
         cloud_init: boot.cloud_init,
+        iso: boot.iso,
     }
 }
 

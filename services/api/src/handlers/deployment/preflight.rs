@@ -72,7 +72,10 @@ impl Api {
         let held = self.image_caches().held().await;
         let mut images = held.into_iter().filter_map(|cache| cache.images.ok()).flatten();
         let is_same = |spec: &v1::ImageSpec| {
-            spec.source == wanted.source && spec.os_hash_value == wanted.os_hash_value
+            // A cache keeps the digest in the field in which it was given.
+            let in_checksum = spec.os_hash_value.is_empty() && !wanted.os_hash_value.is_empty();
+            let digest = if in_checksum { &spec.checksum } else { &spec.os_hash_value };
+            spec.source == wanted.source && digest.eq_ignore_ascii_case(&wanted.os_hash_value)
         };
         let mut found = images.find(|image| image.spec.as_ref().is_some_and(is_same))?;
         // Without a digest, the source may have been repaired since.

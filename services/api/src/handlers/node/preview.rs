@@ -3,8 +3,8 @@
 use bessemer_domain::boot::queries::kexec::{Start, firmware_note};
 use bessemer_domain::identity::rules::{describe_change, describe_unknown};
 use bessemer_domain::identity::{Likeness, likeness};
-use bessemer_domain::model::Problem;
 use bessemer_domain::model::secret::Private;
+use bessemer_domain::model::{Problem, Topic};
 use bessemer_domain::node::Node;
 use bessemer_domain::order::queries::preview::{Preview, are_facts_of, preview};
 use bessemer_domain::order::queries::readiness;
@@ -71,7 +71,12 @@ impl Api {
         if let Some(source) = &mut preview.source {
             bessemer_secrets::open_text(self.keys.as_ref(), Private::Url, source);
         }
-        let message = self.node_message_for(requester.who.project(), state, node);
+        let mut message = self.node_message_for(requester.who.project(), state, node);
+        // It is about the deployment that this one replaces.
+        let outdated = state.warnings(node.id).get(&Topic::FirstBoot).filter(|_| deploys);
+        if let Some((status, outdated)) = message.status.as_mut().zip(outdated) {
+            status.warnings.retain(|it| it != outdated);
+        }
         Ok(bessemer_wire::preview::to_proto(preview, message))
     }
 

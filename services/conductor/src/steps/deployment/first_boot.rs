@@ -47,14 +47,17 @@ pub(crate) async fn check_image(
     node: &Node,
     image: Option<&v1::ImageBoot>,
 ) -> Result<(), Failure> {
-    if !boot_report::lacks_cloud_init(image) || deploy_plan(node).is_none() {
+    if deploy_plan(node).is_none() {
         return Ok(());
     }
     let spec = node.deployment.as_ref().map(|it| &it.spec);
     if let Some(message) = spec.and_then(|it| boot_report::unread_drive(it, image)) {
         survey::warn(context, job, Topic::FirstBoot, Some(message.to_owned())).await?;
     }
-    check_report(context, job, node, image).await
+    if boot_report::lacks_cloud_init(image) {
+        check_report(context, job, node, image).await?;
+    }
+    Ok(())
 }
 
 /// Whether the deployment fails without a boot report. A canary only stops its rollout.
