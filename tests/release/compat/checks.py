@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from .harness.cluster import FrozenCluster
-from .harness.releases import FROZEN
+from .harness.releases import FROZEN, NEWEST, RELEASES
 from .samples.level_7 import USER_DATA
 
 # The feature level that a conversion reaches.
@@ -23,6 +23,13 @@ def for_releases(*releases: str, is_shared: bool = False) -> pytest.MarkDecorato
     """
     directories = [FROZEN / release for release in releases]
     return pytest.mark.parametrize("frozen", directories, ids=releases, scope="module" if is_shared else "function")
+
+
+def for_newest_in_gate() -> pytest.MarkDecorator:
+    """`for_releases` for a slow test. Only its run for the newest release is in the gate."""
+    gate, full = pytest.mark.gate, pytest.mark.full(shard=2)
+    cases = [pytest.param(FROZEN / it, id=it, marks=gate if it == NEWEST else full) for it in RELEASES]
+    return pytest.mark.parametrize("frozen", cases)
 
 
 def assert_compatible(problems: list[str]) -> None:

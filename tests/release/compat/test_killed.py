@@ -4,16 +4,16 @@ import json
 
 import pytest
 
-from .checks import assert_compatible, for_releases
+from .checks import assert_compatible, for_newest_in_gate
 from .harness import clock, outputs
 from .harness.cluster import AGENT, MEMBERS, FrozenCluster
 from .harness.compare import regressions
 from .harness.history import stored_events
-from .harness.releases import RELEASES, read_json
+from .harness.releases import read_json
 from .samples import killed
 from .samples.common import IMAGE, origin
 
-pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases(*RELEASES)]
+pytestmark = [pytest.mark.parallel, for_newest_in_gate()]
 
 
 @pytest.fixture

@@ -6,13 +6,13 @@ import pytest
 
 from tests.testbed.cluster import BIN
 
-from .checks import LEVEL, assert_compatible, for_releases
+from .checks import LEVEL, assert_compatible, for_newest_in_gate
 from .harness.compare import regressions
 from .harness.old_layout import in_old_layout
-from .harness.releases import FROZEN, RELEASES, before, decompress, read_json
+from .harness.releases import FROZEN, before, decompress, read_json
 from .samples import oracle
 
-pytestmark = [pytest.mark.gate, pytest.mark.parallel, for_releases(*RELEASES)]
+pytestmark = [pytest.mark.parallel, for_newest_in_gate()]
 
 ORACLE = FROZEN / "2ab018ff/oracle"
 
