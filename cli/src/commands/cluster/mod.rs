@@ -295,10 +295,10 @@ API SERVICE  ADDRESS        ROLE    UP   LOG  LAG
 CONDUCTOR  STATE   FOR  NODES  GROUP  HARDWARE TYPES  ADDRESS
 c1         online  -    3      -      fake            http://10.0.0.9:6386
 
-PROCESS    NAME  VERSION
-member     1     0.1.0
-member     2     0.2.0
-conductor  c1    unknown: refused
+PROCESS      NAME  VERSION
+API service  1     0.1.0
+API service  2     0.2.0
+conductor    c1    unknown: refused
 ";
         assert_eq!(text, expected);
     }

@@ -49,7 +49,8 @@ pub(crate) fn table(versions: &Versions) -> String {
             "" => format!("unknown: {}", process.error),
             version => version.to_owned(),
         };
-        table.row(vec![process.kind.clone(), process.name.clone(), version]);
+        let kind = if process.kind == "member" { "API service" } else { &process.kind };
+        table.row(vec![kind.to_owned(), process.name.clone(), version]);
     }
     table.render()
 }

@@ -19,7 +19,7 @@ pub(crate) struct Power {
     order: Order,
     /// Timeout for the power change; an operating system may shut down slowly or ignore the
     /// request.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    #[arg(long, value_name = "DURATION", default_value_t = 600, value_parser = crate::arguments::seconds)]
     limit_seconds: u32,
     /// Boot device for this power-on or reboot only.
     #[arg(long, value_name = "DEVICE")]

@@ -92,7 +92,7 @@ impl RolloutPlan {
         }
         let first = self.skipped.first().map_or("none was named", |skipped| &skipped.reason);
         let reason = format!("include no eligible node: {first}");
-        let invalid = Invalid::new("nodes", &self.skipped.len().to_string(), reason);
+        let invalid = Invalid::new("nodes", "", reason);
         Err(RequestError::new(invalid, Cause::NotEnoughNodes))
     }
 }

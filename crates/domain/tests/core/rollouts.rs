@@ -228,7 +228,7 @@ fn rollout_skips_ineligible_nodes_with_a_reason() {
     assert_eq!(rollout(&world).standing, Standing::Completed);
 
     let none = create(&mut world, 3, &spec(1, 1, 0), &nodes[..2]).unwrap_err().to_string();
-    assert!(none.contains("nodes `2` include no eligible node: node m0 is in"), "{none}");
+    assert!(none.contains("nodes include no eligible node: node m0 is in"), "{none}");
 }
 
 #[test]

@@ -148,8 +148,19 @@ impl Service {
     pub(super) async fn root(&self) -> Result<Resource, HardwareError> {
         match self.remembered(&self.root_path) {
             Some(root) => Ok(root),
-            None => self.get(&self.root_path).await.inspect(|root| self.remember(root)),
+            None => self.read_root().await.inspect(|root| self.remember(root)),
         }
+    }
+
+    async fn read_root(&self) -> Result<Resource, HardwareError> {
+        let answer = self.look_at(&self.root_path).await?;
+        let is_web_server = answer.status == StatusCode::NOT_FOUND
+            || (answer.status.is_success() && answer.is_page());
+        let mut root = answer.accepted().and_then(|it| resource(&self.root_path, it));
+        if is_web_server && let Err(HardwareError::Bmc { answer, .. }) = &mut root {
+            *answer = format!("{answer}; no Redfish service answers here: {OWN_ADDRESS}");
+        }
+        root
     }
 
     /// Reads a resource; `None` if it does not exist.
@@ -498,7 +509,7 @@ const TLS_FAILURES: [(&[&str], &str); 4] = [
     ),
 ];
 
-/// The advice for an address at which nothing accepts a connection.
+/// The advice for an address at which no BMC answers.
 const OWN_ADDRESS: &str = "check that this is the address of the BMC, not of the machine's operating \
                            system, and that the conductor's host can reach it";
 

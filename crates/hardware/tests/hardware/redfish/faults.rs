@@ -144,8 +144,13 @@ async fn retries_missing_values_but_not_invalid_ones() {
     server.fail("GET", 200, "<html>starting</html>");
     let error = machine.is_on().await.unwrap_err();
     assert!(error.is_retryable());
-    let expected = "GET /redfish/v1/: 200 OK, but no JSON object: <html>starting</html>";
-    assert_eq!(error.to_string(), format!("BMC {bmc}: {expected}"));
+    let expected = "GET /redfish/v1/: 200 OK, but no JSON object: <html>starting</html>; no \
+                    Redfish service answers here: check that this is the address of the BMC";
+    assert!(error.to_string().starts_with(&format!("BMC {bmc}: {expected}")), "{error}");
+
+    server.fail("GET", 404, "<html>Not Found</html>");
+    let error = machine.is_on().await.unwrap_err();
+    assert!(error.to_string().contains("check that this is the address of the BMC"), "{error}");
 
     server.fail("GET", 200, &"x".repeat(5 * 1024 * 1024));
     let error = machine.is_on().await.unwrap_err();
