@@ -111,6 +111,14 @@ async fn fails_if_accepted_power_change_has_no_effect() {
 }
 
 #[tokio::test]
+async fn web_server_in_place_of_a_bmc_gets_advice() {
+    let server = Server::start();
+    server.fail("GET", 404, "<html>Not Found</html>");
+    let error = server.machine().is_on().await.unwrap_err();
+    assert!(error.to_string().contains("check that this is the address of the BMC"), "{error}");
+}
+
+#[tokio::test]
 async fn retries_missing_values_but_not_invalid_ones() {
     let server = Server::start();
     let machine = server.machine();
@@ -147,10 +155,6 @@ async fn retries_missing_values_but_not_invalid_ones() {
     let expected = "GET /redfish/v1/: 200 OK, but no JSON object: <html>starting</html>; no \
                     Redfish service answers here: check that this is the address of the BMC";
     assert!(error.to_string().starts_with(&format!("BMC {bmc}: {expected}")), "{error}");
-
-    server.fail("GET", 404, "<html>Not Found</html>");
-    let error = machine.is_on().await.unwrap_err();
-    assert!(error.to_string().contains("check that this is the address of the BMC"), "{error}");
 
     server.fail("GET", 200, &"x".repeat(5 * 1024 * 1024));
     let error = machine.is_on().await.unwrap_err();
