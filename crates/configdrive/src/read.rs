@@ -11,8 +11,12 @@ use hadris_storage::{BlockSize, MemDevice};
 
 use crate::{BLOCK_SIZE_BYTES, Files, MAX_SIZE_BYTES};
 
-/// Most directory entries that are read. It also ends the walk of a volume whose directories form a loop.
+/// Most directory entries that are read.
 const ENTRIES_MAX: usize = 2048;
+
+/// Most directories above an entry. It ends the walk of a volume whose directories form a loop
+/// early, because the time to look up a path grows with the square of its depth.
+const DEPTH_MAX: usize = 32;
 
 /// Most bytes that are read for all files together. Files may share their blocks, so this can exceed the volume.
 const READ_BYTES_MAX: u64 = 2 * MAX_SIZE_BYTES;
@@ -64,7 +68,7 @@ pub fn read_file(iso: &[u8], path: &str) -> Result<Vec<u8>, ReadError> {
 /// Reads every file of an ISO 9660 or FAT volume. Files with equal contents share their memory.
 ///
 /// # Errors
-/// [`ReadError`], also for a link or device, or for more entries or bytes than a config drive can have.
+/// [`ReadError`], also for a link or device, or for more entries, levels or bytes than a config drive can have.
 pub fn read_files(iso: &[u8]) -> Result<Files, ReadError> {
     let device = |bytes| MemDevice::new(iso, BlockSize::new(bytes).expect("a power of two"));
     let is_iso = iso.get(ISO_SIGNATURE_AT..).is_some_and(|it| it.starts_with(b"CD001"));
@@ -87,7 +91,8 @@ fn walk(volume: &Volume<impl FileSystem>) -> Result<Files, ReadError> {
             let path = format!("{directory}{}", String::from_utf8_lossy(entry.name().as_bytes()));
             entries += 1;
             read_bytes = read_bytes.saturating_add(entry.metadata().len());
-            if entries > ENTRIES_MAX || read_bytes > READ_BYTES_MAX {
+            let depth = path.matches('/').count();
+            if entries > ENTRIES_MAX || depth > DEPTH_MAX || read_bytes > READ_BYTES_MAX {
                 return Err(at(&path, ErrorKind::LimitExceeded));
             }
             match entry.file_type() {
@@ -126,6 +131,30 @@ mod tests {
         put(1024 + 26, b"\x02\0\x02");
         put(1536, b"#!");
         volume
+    }
+
+    #[test]
+    fn loop_of_directories_ends_at_the_depth_limit() {
+        let files = Files::from([("a/b".to_owned(), Arc::from(b"{}".as_slice()))]);
+        let mut iso = build_volume(&files).unwrap();
+        // In each tree, the record of `a` gets the extent and the size of the root directory.
+        let sector = BLOCK_SIZE_BYTES as usize;
+        for descriptor in (SYSTEM_AREA_BYTES..).step_by(sector) {
+            if ![1, 2].contains(&iso[descriptor]) {
+                break;
+            }
+            let extent = descriptor + 156 + 2;
+            let root = u32::from_le_bytes(iso[extent..extent + 4].try_into().unwrap());
+            let mut record = root as usize * sector;
+            for _ in [".", ".."] {
+                record += usize::from(iso[record]);
+            }
+            iso.copy_within(extent..extent + 16, record + 2);
+        }
+        let Err(ReadError::File { path, kind: ErrorKind::LimitExceeded }) = read_files(&iso) else {
+            panic!("{:?}", read_files(&iso));
+        };
+        assert_eq!(path, "a/".repeat(DEPTH_MAX + 1) + "a");
     }
 
     #[test]
