@@ -230,7 +230,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// What a user without a context has to do, on a host with this configuration directory.
+/// The advice for a user without a context, on a host with this configuration directory.
 fn first_step(etc: &Path) -> &'static str {
     if etc.join("api.toml").try_exists().unwrap_or(true) {
         "this host has a site, but `bessemer init` saved the context only for its own user; try sudo"

@@ -121,8 +121,9 @@ impl Set {
                 let get = message!(GetNodeRequest { node: request.node.clone() });
                 let node = session.client.get_node(get).await?;
                 let is_new = protect::add(&mut request, &node, &self.protect_disk);
-                // A retry would have another version, and so reuse its command id for another request.
-                if !is_new && update.update_mask.iter().all(|it| it.paths == [protect::PATH]) {
+                let only_protects = update.update_mask.iter().all(|it| it.paths == [protect::PATH]);
+                // Without --version, a retry would send a newer version under the same command id.
+                if !is_new && only_protects && version == 0 {
                     return Ok(node);
                 }
             }
